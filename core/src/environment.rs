@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tributary_backup::Bucket;
+use tributary_disk::Disk;
 use tributary_identity::NodeIdentity;
-use tributary_journal::disk::Disk;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkService, ProtocolErrors};
 use tributary_runtime::Clock;

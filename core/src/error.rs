@@ -3,9 +3,9 @@
 use thiserror::Error;
 use tributary_backup::BackupError;
 use tributary_control::ControlError;
+use tributary_disk::DiskError;
 use tributary_edge::EdgeError;
 use tributary_identity::CredentialsError;
-use tributary_journal::disk::DiskError;
 use tributary_raft::MembershipError;
 
 use crate::stage::TaskFailure;

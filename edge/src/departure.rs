@@ -14,7 +14,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_runtime::{Clock, Shutdown};
 
 use crate::delivery::remote_shards::{RemoteShards, Removed};

@@ -20,9 +20,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
-use tributary_journal::disk::{self, DiskError, ErrorKind, File, Files};
-use tributary_journal::log::LogError;
-use tributary_journal::log::streams::StreamError;
+use tributary_disk::{DiskError, ErrorKind, File, Files};
+use tributary_wal::LogError;
+use tributary_wal::streams::StreamError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::metrics::EdgeMetrics;
@@ -66,7 +66,7 @@ impl DiskReserve {
         size_bytes: u64,
         is_declared_full: Arc<AtomicBool>,
         metrics: Arc<EdgeMetrics>,
-    ) -> disk::Result<Self> {
+    ) -> tributary_disk::Result<Self> {
         if size_bytes == 0 {
             return Ok(DiskReserve::default());
         }
@@ -129,7 +129,12 @@ impl DiskReserve {
         self.set_disk_full(is_declared_full || grown.and(shortened).is_err());
     }
 
-    async fn lend(&self, file: &dyn File, purpose: Purpose, bytes: u64) -> disk::Result<()> {
+    async fn lend(
+        &self,
+        file: &dyn File,
+        purpose: Purpose,
+        bytes: u64,
+    ) -> tributary_disk::Result<()> {
         let grown = self.grow(file, self.size_bytes).await;
         let kept_bytes = match purpose {
             Purpose::Messages => self.size_bytes / 8,
@@ -146,7 +151,7 @@ impl DiskReserve {
         file.truncate(file.len() - lent_bytes).await
     }
 
-    async fn grow(&self, file: &dyn File, to_bytes: u64) -> disk::Result<()> {
+    async fn grow(&self, file: &dyn File, to_bytes: u64) -> tributary_disk::Result<()> {
         while file.len() < to_bytes {
             let bytes = (to_bytes - file.len()).min(self.filler.len() as u64);
             file.append(self.filler.slice(..bytes as usize)).await?;

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture, join_all};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
-use tributary_journal::disk::Files;
-use tributary_journal::log::streams::StreamsService;
-use tributary_journal::log::{self, SegmentLog};
+use tributary_disk::Files;
 use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, EdgeId, ProducerId, ShardId, Shards};
 use tributary_runtime::{Clock, Shutdown};
+use tributary_wal::SegmentLog;
+use tributary_wal::streams::StreamsService;
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::delivery::damage_report::DamageReport;
@@ -226,7 +226,7 @@ impl Edge {
                 .map_err(|error| EdgeError::Fingerprints(error.to_string()))?;
             metrics.dedup_damaged_records.set(loaded.damaged_records);
             let fingerprints_until = dedup.end();
-            let log_options = log::Options { segment_bytes: options.segment_bytes };
+            let log_options = tributary_wal::Options { segment_bytes: options.segment_bytes };
             let dir = format!("{}/journal", options.dir);
             let (mut log, recovered) = SegmentLog::open(files.clone(), dir, log_options).await?;
             let reserve = DiskReserve::open(

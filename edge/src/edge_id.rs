@@ -1,7 +1,7 @@
 //! The edge's persistent id: generated once, and stored beside its journal.
 
 use bytes::Bytes;
-use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
+use tributary_disk::{DiskError, ErrorKind, Files};
 use tributary_proto::EdgeId;
 
 /// Reads the id in `dir`. If there is none, stores `new` and returns it.
@@ -9,7 +9,7 @@ pub(crate) async fn load_or_create(
     files: &dyn Files,
     dir: &str,
     new: EdgeId,
-) -> disk::Result<EdgeId> {
+) -> tributary_disk::Result<EdgeId> {
     let path = format!("{dir}/edge-id");
     match files.read(&path).await? {
         Some(text) => String::from_utf8_lossy(&text).trim().parse().map_err(|error| {

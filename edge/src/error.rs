@@ -1,10 +1,10 @@
 //! The errors of an edge's files.
 
 use thiserror::Error;
-use tributary_journal::disk::DiskError;
-use tributary_journal::log::streams::StreamError;
-use tributary_journal::log::{Index, LogError};
+use tributary_disk::DiskError;
 use tributary_model::codec::DecodeError;
+use tributary_wal::streams::StreamError;
+use tributary_wal::{Index, LogError};
 
 /// Why an edge could not be opened, or could not flush its windows.
 #[derive(Debug, Error)]

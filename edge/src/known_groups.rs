@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use tracing::{debug, warn};
-use tributary_journal::disk::{self, Files};
+use tributary_disk::Files;
 use tributary_otlp::GroupTable;
 use tributary_runtime::{Clock, DAY_MS, Shutdown};
 
@@ -23,7 +23,7 @@ pub(crate) struct KnownGroupsFile {
 }
 
 impl KnownGroupsFile {
-    pub(crate) async fn load(&self) -> disk::Result<()> {
+    pub(crate) async fn load(&self) -> tributary_disk::Result<()> {
         let path = self.path();
         if self.files.read(&path).await?.is_some_and(|stored| !self.groups.load_known(&stored)) {
             warn!("the file {path} is damaged, so the edge treats all label sets as new");

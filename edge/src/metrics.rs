@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tributary_journal::log::Damage;
 use tributary_otlp::Walked;
 use tributary_proto::ShardId;
 use tributary_receivers::{IngestError, ReceiverMetrics};
 use tributary_runtime::{Histogram, Metric, metric_specs, metrics};
+use tributary_wal::Damage;
 
 use crate::dedup::FingerprintSample;
 use crate::input::answer::TraceResponse;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_journal::log::Index;
 use tributary_model::codec::Writer;
 use tributary_model::{SPAN_WEIGHT, WindowEnd};
 use tributary_otlp::{Interned, RequestDeltas};
 use tributary_proto::{BootId, EdgeId};
+use tributary_wal::Index;
 
 use super::*;
 use crate::journal::record::{FlushScope, Record};

@@ -10,7 +10,7 @@ use tributary_backup::{Bucket, EncryptionKeys, PendingRestore};
 use tributary_bucket::BucketUrl;
 use tributary_client::read_secret;
 use tributary_config::Backup;
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 
 const KEY_VARIABLE: &str = "TRIBUTARY_BACKUP_KEY";
 const READ_KEYS_EVERY: Duration = Duration::from_secs(5);

@@ -4,9 +4,8 @@
 use std::sync::Arc;
 
 use tributary_config::{Budgets, Config, Edge, Receivers, Store};
+use tributary_disk::real;
 use tributary_identity::{IdentityOptions, Role};
-use tributary_journal::disk::real;
-use tributary_journal::log::streams;
 use tributary_link::CongestionControl;
 use tributary_memory as memory;
 use tributary_model::codec::Writer;
@@ -18,6 +17,7 @@ use tributary_query::span_series;
 use tributary_raft::CoreOptions;
 use tributary_receivers::serving::{Limits, Timeouts};
 use tributary_receivers::{MemoryLimits, serving as receivers};
+use tributary_wal::streams;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Minimum number of segments of a journal. Small journals have smaller segments.
@@ -325,7 +325,7 @@ receivers:
             let config = parsed(&text);
             let log = store(&config.store, &Budgets::default()).log;
             assert!(
-                log.max_bytes / log.segment_bytes >= tributary_journal::log::streams::MIN_SEGMENTS,
+                log.max_bytes / log.segment_bytes >= tributary_wal::streams::MIN_SEGMENTS,
                 "{size}"
             );
             assert!(log.segment_bytes >= 16 << 20, "{size}: a commit has to fit in a segment");

@@ -11,8 +11,8 @@ use anyhow::{Context, Result, ensure};
 use tributary_backup::{Restore, RestoreTarget};
 use tributary_config::{Config, Role};
 use tributary_core::{Core, Options};
-use tributary_journal::DataDir;
-use tributary_journal::disk::real::RealDisk;
+use tributary_disk::DataDir;
+use tributary_disk::real::RealDisk;
 use tributary_runtime::{Clock, SystemClock};
 
 use crate::process::{self, RestoreSource};

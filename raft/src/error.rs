@@ -4,11 +4,11 @@ use std::error::Error;
 
 use thiserror::Error;
 use tokio::task::JoinError;
-use tributary_journal::disk::DiskError;
-use tributary_journal::log::streams::StreamError;
+use tributary_disk::DiskError;
 use tributary_link::LinkError;
 use tributary_metadata::{RaftGroupId, Rejection, id_text};
 use tributary_model::codec::DecodeError;
+use tributary_wal::streams::StreamError;
 
 /// The request may or may not have taken effect, and can be repeated.
 #[derive(Debug, Error)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tributary_access::Access;
 use tributary_control::{Control, EdgeRegistry};
-use tributary_journal::disk::real::RealDisk;
+use tributary_disk::real::RealDisk;
 use tributary_metadata::AuditEvent;
 use tributary_model::{Naming, Tenant};
 use tributary_query::Engine;

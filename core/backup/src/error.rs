@@ -1,7 +1,7 @@
 //! Why an upload or a restore fails. Each message says what to do.
 
 use thiserror::Error;
-use tributary_journal::disk::DiskError;
+use tributary_disk::DiskError;
 use tributary_proto::ProposeError;
 use tributary_proto::link::UnfitBuild;
 use tributary_raft::ChangeError;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tributary_journal::disk;
 use tributary_model::{Delta, Family, Group, GroupId, Layout, Naming, Tenant, WindowEnd};
 use tributary_runtime::{DAY_MS, poll_off_runtime};
 use tributary_store::{GroupSelector, TimeRange, View, WindowRequest, WindowVisitor};
@@ -35,7 +34,7 @@ impl<'a> Day<'a> {
         view: View,
         tenant: &'a Tenant,
         start_ms: i64,
-    ) -> disk::Result<Option<Self>> {
+    ) -> tributary_disk::Result<Option<Self>> {
         if start_ms < view.cutoffs(tenant).minutes_ms {
             return Ok(None);
         }
@@ -50,7 +49,7 @@ impl<'a> Day<'a> {
             // The other families count the same spans a second time.
             groups.retain(|(_, group)| matches!(group.family, Family::Spans | Family::Sum(_)));
             groups.sort_unstable_by(|(_, a), (_, b)| a.cmp(b));
-            disk::Result::Ok(groups)
+            tributary_disk::Result::Ok(groups)
         };
         let groups = poll_off_runtime(find).await?;
         Ok(Some(Day {
@@ -62,7 +61,7 @@ impl<'a> Day<'a> {
     }
 
     /// Counts the spans. It reads the hourly summaries where there are any, and decodes no buckets.
-    pub(crate) async fn counts(&self) -> disk::Result<DayCounts> {
+    pub(crate) async fn counts(&self) -> tributary_disk::Result<DayCounts> {
         let mut counts = DayCounts::default();
         let ids = self.groups.iter().map(|(id, _)| *id);
         let (with_deletes, others): (Vec<_>, Vec<_>) =
@@ -85,7 +84,10 @@ impl<'a> Day<'a> {
     }
 
     /// Returns the rows of some of the day's groups, by group and then by minute.
-    pub(crate) async fn rows(&self, groups: &[(GroupId, Group)]) -> disk::Result<Vec<Row>> {
+    pub(crate) async fn rows(
+        &self,
+        groups: &[(GroupId, Group)],
+    ) -> tributary_disk::Result<Vec<Row>> {
         let request = WindowRequest {
             range: self.range,
             sums: true,

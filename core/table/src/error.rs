@@ -2,7 +2,7 @@
 
 use parquet::errors::ParquetError;
 use thiserror::Error;
-use tributary_journal::disk::DiskError;
+use tributary_disk::DiskError;
 
 #[derive(Debug, Error)]
 pub(crate) enum TableError {

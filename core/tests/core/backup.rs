@@ -8,7 +8,7 @@ use object_store::path::Path;
 use tributary_backup::BackupError;
 use tributary_core::CoreHandle;
 use tributary_core::testing::watermark;
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_proto::ShardId;
 use tributary_runtime::{Clock, DAY_MS};
 

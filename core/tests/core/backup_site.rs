@@ -13,7 +13,7 @@ use tributary_admin_proto::VerificationStatus;
 use tributary_backup::{BackupError, Bucket, EncryptionKeys, Restore, RestoreTarget};
 use tributary_core::testing::{SHARDS, batch};
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Options};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::ClusterMetadata;
 use tributary_proto::{Ack, ShardId};
 use tributary_runtime::testing::TokioClock;

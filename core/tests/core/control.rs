@@ -6,7 +6,7 @@ use tributary_access::Fingerprint;
 use tributary_admin_proto::{CreateTokenRequest, JoinRequest, TokenInfo};
 use tributary_control::ControlError;
 use tributary_core::Options;
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_link::pki::NodeKey;
 use tributary_metadata::{JoinRejection, Rejection, TokenFault};
 use tributary_model::Duration;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tributary_control::HaPairs;
 use tributary_core::{Core, Options};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::Limit;
 use tributary_proto::ReplicaElector;
 use tributary_proto::link::{ElectReplicas, HaReplica};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tributary_core::testing::{SHARDS, batch, join_edge, watermark};
 use tributary_core::{Core, Options};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::MetadataCommand;
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_raft::Cluster;

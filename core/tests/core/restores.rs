@@ -5,7 +5,7 @@ use std::time::Duration;
 use object_store::ObjectStoreExt;
 use tributary_admin_proto::HealthLevel;
 use tributary_backup::{BackupError, Gap, PendingRestore};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_proto::ShardId;
 use tributary_runtime::Clock;
 

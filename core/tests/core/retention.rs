@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use tributary_access::{Retention, TenantSpec};
 use tributary_control::{DiskSpace, RetentionTask};
 use tributary_core::{Core, Options};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, Tenant, WindowEnd,
 };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tributary_core::testing::SHARDS;
 use tributary_core::{Core, Environment, Options};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_runtime::testing::ManualClock;
 
 pub(crate) async fn start(disk: MemoryDisk, clock: Arc<ManualClock>, mut options: Options) -> Core {

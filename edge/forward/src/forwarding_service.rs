@@ -12,9 +12,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
-use tributary_journal::disk::{DiskError, Files};
-use tributary_journal::log::LogError;
+use tributary_disk::{DiskError, Files};
 use tributary_runtime::Shutdown;
+use tributary_wal::LogError;
 
 use crate::delivery::{Schedulers, Sender, Workspace};
 use crate::destination::Destination;

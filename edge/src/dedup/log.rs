@@ -17,9 +17,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thiserror::Error;
 use tracing::warn;
-use tributary_journal::disk::Files;
-use tributary_journal::log::{self, Index, LogError, SegmentLog};
+use tributary_disk::Files;
 use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_wal::{Index, LogError, SegmentLog};
 
 use super::{CompletedRequest, Dedup, Fingerprint, Uptime};
 use crate::input::answer::TraceResponse;
@@ -87,7 +87,8 @@ impl FingerprintLog {
         dir: &str,
         segment_bytes: u64,
     ) -> Result<(Self, LoadSummary), LogError> {
-        let (log, recovered) = SegmentLog::open(files, dir, log::Options { segment_bytes }).await?;
+        let (log, recovered) =
+            SegmentLog::open(files, dir, tributary_wal::Options { segment_bytes }).await?;
         let mut damaged = LoadSummary::default();
         for damage in &recovered.damaged {
             damaged.damaged_records += damage.to.0 - damage.from.0;

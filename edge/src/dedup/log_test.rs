@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::codec::hex;
 
 use super::*;
@@ -142,7 +142,7 @@ async fn an_undecodable_record_is_counted_and_a_newer_format_is_an_error() {
     let (mut log, _, _) = open(&disk).await.unwrap();
     log.append(&entries(0..5)).await.unwrap();
     drop(log);
-    let options = log::Options { segment_bytes: SMALL };
+    let options = tributary_wal::Options { segment_bytes: SMALL };
     let (mut raw, _) = SegmentLog::open(files.clone(), DIR, options).await.unwrap();
     let cut = encode(&entries(5..7));
     raw.append(vec![cut.slice(..cut.len() - 1), encode(&entries(7..9))]).await.unwrap();

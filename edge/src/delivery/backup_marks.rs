@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use tributary_journal::log::Index;
 use tributary_proto::link::ShardProgress;
+use tributary_wal::Index;
 
 /// The most marks for one shard. While the backup lags further, the newest mark moves on instead.
 const MAX_MARKS: usize = 64;

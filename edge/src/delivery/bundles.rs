@@ -12,10 +12,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
-use tributary_journal::message::{MAX_BUNDLE_BYTES, encode_bundle, encode_message};
 use tributary_link::Link;
 use tributary_proto::link::{CommandResponse, ProposeBundle};
 use tributary_proto::{ProducerMessage, ShardId};
+use tributary_wal::message::{MAX_BUNDLE_BYTES, encode_bundle, encode_message};
 
 use crate::delivery::joined_cluster::JoinedCluster;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tracing::warn;
-use tributary_journal::disk::{self, Files};
+use tributary_disk::Files;
 
 const FILE: &str = "unreported-loss";
 
@@ -20,12 +20,12 @@ impl DamageReport {
         files: Arc<dyn Files>,
         dir: &str,
         is_damaged: bool,
-    ) -> disk::Result<Option<Self>> {
+    ) -> tributary_disk::Result<Option<Self>> {
         let path = format!("{dir}/{FILE}");
         if is_damaged {
             files.replace(&path, Bytes::new()).await.or_else(|error| {
                 // An edge has to start on a full disk, in order to send what it has.
-                if error.kind == disk::ErrorKind::Full { Ok(()) } else { Err(error) }
+                if error.kind == tributary_disk::ErrorKind::Full { Ok(()) } else { Err(error) }
             })?;
         }
         let is_due = is_damaged || files.read(&path).await?.is_some();

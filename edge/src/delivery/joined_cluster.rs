@@ -6,7 +6,7 @@ use std::num::ParseIntError;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
+use tributary_disk::{DiskError, ErrorKind, Files};
 
 /// A random number that the first core of a cluster draws.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct JoinedCluster {
 const FILE: &str = "CLUSTER";
 
 impl JoinedCluster {
-    pub async fn load(files: &dyn Files) -> disk::Result<Option<Self>> {
+    pub async fn load(files: &dyn Files) -> tributary_disk::Result<Option<Self>> {
         let Some(text) = files.read(FILE).await? else { return Ok(None) };
         let text = String::from_utf8_lossy(&text);
         let mut words = text.split_whitespace();
@@ -51,7 +51,7 @@ impl JoinedCluster {
         parsed().map(Some).ok_or_else(damaged)
     }
 
-    pub async fn save(&self, files: &dyn Files) -> disk::Result<()> {
+    pub async fn save(&self, files: &dyn Files) -> tributary_disk::Result<()> {
         let text = format!("{} {}\n", self.cluster, self.shards);
         files.replace(FILE, Bytes::from(text)).await
     }
@@ -59,7 +59,7 @@ impl JoinedCluster {
 
 #[cfg(test)]
 mod tests {
-    use tributary_journal::disk::memory::MemoryDisk;
+    use tributary_disk::memory::MemoryDisk;
 
     use super::*;
 

@@ -28,15 +28,15 @@ use futures::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{error, warn};
-use tributary_journal::disk::Files;
-use tributary_journal::encode_message;
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{
-    self, MIN_SEGMENTS, MetadataKey, StreamError, StreamId, StreamsHandle, StreamsService,
-};
+use tributary_disk::Files;
 use tributary_model::DeltaSet;
 use tributary_proto::{ProducerMessage, ShardId, Timeline};
 use tributary_runtime::off_runtime_if_large;
+use tributary_wal::Index;
+use tributary_wal::encode_message;
+use tributary_wal::streams::{
+    self, MIN_SEGMENTS, MetadataKey, StreamError, StreamId, StreamsHandle, StreamsService,
+};
 
 use crate::disk_reserve::{DiskReserve, Purpose};
 use crate::journal::journal_state::batch;
@@ -443,10 +443,10 @@ fn stream(shard: ShardId) -> StreamId {
 
 #[cfg(test)]
 mod tests {
-    use tributary_journal::decode_message;
-    use tributary_journal::disk::memory::MemoryDisk;
+    use tributary_disk::memory::MemoryDisk;
     use tributary_proto::{BootId, EdgeId, ProducerId, Seq};
     use tributary_runtime::Shutdown;
+    use tributary_wal::decode_message;
     use xxhash_rust::xxh3::xxh3_64;
 
     use super::*;

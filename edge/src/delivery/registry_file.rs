@@ -4,12 +4,12 @@
 use bytes::Bytes;
 use tracing::warn;
 use tributary_access::TenantRegistry;
-use tributary_journal::disk::{self, Files};
+use tributary_disk::Files;
 
 const FILE: &str = "TENANTS";
 
 /// A damaged file counts as missing, since the cores send the tenant registry again.
-pub(crate) async fn load(files: &dyn Files) -> disk::Result<Option<TenantRegistry>> {
+pub(crate) async fn load(files: &dyn Files) -> tributary_disk::Result<Option<TenantRegistry>> {
     let Some(stored) = files.read(FILE).await? else { return Ok(None) };
     let tenant_registry = TenantRegistry::decode_known(&stored);
     if tenant_registry.is_none() {
@@ -19,6 +19,6 @@ pub(crate) async fn load(files: &dyn Files) -> disk::Result<Option<TenantRegistr
 }
 
 /// Saves what a core has sent, with the fields that the edge will know only after its upgrade.
-pub(crate) async fn save(files: &dyn Files, encoded: Bytes) -> disk::Result<()> {
+pub(crate) async fn save(files: &dyn Files, encoded: Bytes) -> tributary_disk::Result<()> {
     files.replace(FILE, encoded).await
 }

@@ -14,8 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 use tributary_access::{Access, TenantRegistry};
-use tributary_journal::disk::{self, Files};
-use tributary_journal::encode_message;
+use tributary_disk::Files;
 use tributary_link::pki::TrustedCas;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
@@ -26,6 +25,7 @@ use tributary_proto::node::CoreAddress;
 use tributary_proto::{
     Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards,
 };
+use tributary_wal::encode_message;
 
 use crate::delivery::bundles::{self, Bundles};
 use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};
@@ -69,7 +69,7 @@ impl RemoteShards {
         region: String,
         files: Arc<dyn Files>,
         access: Arc<Access>,
-    ) -> disk::Result<Self> {
+    ) -> tributary_disk::Result<Self> {
         if let Some(tenant_registry) = registry_file::load(&*files).await? {
             access.offer(&Arc::new(tenant_registry));
         }
@@ -206,7 +206,7 @@ impl RemoteShards {
     }
 
     /// Tells the cluster that the edge has sent all its data, and ends. No report may follow.
-    pub(crate) async fn sign_off(&self, edge: EdgeId) -> disk::Result<()> {
+    pub(crate) async fn sign_off(&self, edge: EdgeId) -> tributary_disk::Result<()> {
         self.files.replace(SIGNED_OFF, Bytes::new()).await?;
         self.join(Hello { is_signing_off: true, ..self.hello(edge) }).await;
         Ok(())

@@ -9,7 +9,7 @@ use std::time::Duration;
 use prost::Message;
 use tokio::time::sleep;
 use tracing::warn;
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_proto::ShardId;
 use tributary_proto::link::ReportLoss;
 use xxhash_rust::xxh3::xxh3_64;
@@ -100,7 +100,7 @@ pub(crate) fn decode(stored: &[u8]) -> Option<Vec<ReportLoss>> {
 
 #[cfg(test)]
 mod tests {
-    use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+    use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 
     use super::*;
 

@@ -8,12 +8,12 @@ use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_access::Volume;
-use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_model::{Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
 use tributary_otlp::{Config, RequestDeltas};
 use tributary_proto::{EdgeId, ProducerId};
 use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
 use tributary_runtime::{Clock, Metric, off_runtime_if_large};
+use tributary_wal::MAX_RECORD_BYTES;
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 

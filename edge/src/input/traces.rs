@@ -4,11 +4,11 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::ready;
 use tributary_access::Volume;
-use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_model::{Signal, Tenant};
 use tributary_otlp::pod::{FindPod, PodKey, PodLookup};
 use tributary_otlp::{OriginalName, WalkError, Walked};
 use tributary_receivers::{ExportRequest, IngestError, Prepared};
+use tributary_wal::injected_bugs::{self, InjectedBug};
 
 use crate::dedup::{Fingerprint, Registration, RegistrationGuard, Uptime};
 use crate::input::answer::TraceResponse;

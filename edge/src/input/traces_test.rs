@@ -1,7 +1,7 @@
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_proto::{BootId, EdgeId};
 use tributary_raft::ReplicatedStore;
 use tributary_receivers::Commit;

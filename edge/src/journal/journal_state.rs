@@ -15,12 +15,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tracing::warn;
-use tributary_journal::log::Index;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{DeltaSet, Layout, LayoutId, RequestSamples, SampleRow, WindowEnd};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable, RequestDeltas, Totals, WindowDeltas};
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffsets;
+use tributary_wal::Index;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::journal::last_flushes::LastFlushes;

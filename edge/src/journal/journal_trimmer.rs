@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use tributary_journal::log::{Index, LogError};
+use tributary_wal::{Index, LogError};
 
 use crate::dedup::{Dedup, FingerprintLog, HistoryIndex};
 use crate::disk_reserve::{DiskReserve, Purpose};

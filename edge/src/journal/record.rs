@@ -15,12 +15,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tributary_journal::log::Index;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Group, Layout, RequestSamples, Tenant};
 use tributary_otlp::{ConfigVersion, GroupNumber, RequestDeltas};
 use tributary_proto::{ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffset;
+use tributary_wal::Index;
 
 use crate::dedup::{Fingerprint, Uptime};
 use crate::input::answer::TraceResponse;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tracing::warn;
-use tributary_journal::log::{Index, Recovered, SegmentLog};
+use tributary_wal::{Index, Recovered, SegmentLog};
 
 use crate::dedup::{CompletedRequest, Dedup};
 use crate::error::EdgeError;

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use tributary_journal::log::Index;
 use tributary_model::{Layout, RequestSamples, SampleRow, WindowEnd};
 use tributary_otlp::{GroupTable, RequestDeltas, WindowDeltas};
+use tributary_wal::Index;
 
 use crate::journal::record::FlushScope;
 

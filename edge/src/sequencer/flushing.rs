@@ -5,11 +5,11 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use tracing::{Instrument, debug_span, info, warn};
-use tributary_journal::injected_bugs::{self, InjectedBug};
-use tributary_journal::log::Index;
 use tributary_model::SampleRow;
 use tributary_proto::{ProducerId, ProducerMessage, ShardId};
 use tributary_runtime::off_runtime_if_large;
+use tributary_wal::Index;
+use tributary_wal::injected_bugs::{self, InjectedBug};
 
 use super::Sequencer;
 use crate::delivery::shard_sender::Watermark;

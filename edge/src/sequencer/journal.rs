@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_journal::log::{Index, LogError};
+use tributary_wal::{Index, LogError};
 
 use super::Sequencer;
 use crate::disk_reserve::Purpose;

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, Sleep};
-#[cfg(feature = "injected-bugs")]
-use tributary_journal::injected_bugs::{self, InjectedBug};
-use tributary_journal::log::{Index, LogError, SegmentLog};
 use tributary_otlp::GroupTable;
 use tributary_proto::ProducerId;
 use tributary_runtime::{Clock, Shutdown, off_runtime_if_large};
+#[cfg(feature = "injected-bugs")]
+use tributary_wal::injected_bugs::{self, InjectedBug};
+use tributary_wal::{Index, LogError, SegmentLog};
 
 mod flushing;
 mod journal;

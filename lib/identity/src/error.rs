@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use thiserror::Error;
-use tributary_journal::disk::DiskError;
+use tributary_disk::DiskError;
 use tributary_link::IdentityError;
 use tributary_link::pki::PkiError;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tributary_admin_proto::NodeCredentials;
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_link::pki::{CertificateAuthority, NodeKey};
 
 use crate::error::{CredentialsError, Result};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use tributary_admin_proto::{JoinRequest, NodeCredentials};
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
 
 use crate::error::{CredentialsError, Result};

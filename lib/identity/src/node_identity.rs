@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::NodeCredentials;
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_link::ServerCertificates;
 use tributary_link::pki::{
     CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, TrustedCas, fingerprint_of,

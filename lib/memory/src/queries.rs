@@ -19,7 +19,7 @@ use std::task::{Context, Poll};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tributary_access::{FairSlots, Share, Slot};
-use tributary_journal::disk::real::BlockingRead;
+use tributary_disk::real::BlockingRead;
 use tributary_model::Tenant;
 
 use crate::{OF_QUERIES, THREAD_COUNT, queries_bytes};

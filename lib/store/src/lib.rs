@@ -1,4 +1,4 @@
-//! The shards of a core, on top of the disk interface and the log of [`tributary_journal`].
+//! The shards of a core, on top of the disk interface and the log of [`tributary_wal`].
 //!
 //! - [`export`]: copies of shards, for backups and for moving them.
 //! - [`shard`]: one shard: how it applies commands and answers queries. `run` says how its data

@@ -1,9 +1,9 @@
 //! Metrics of a store, summed over its shards.
 
-use tributary_journal::log::streams::Usage;
 use tributary_model::Tenant;
 use tributary_proto::{Ack, ProposeError};
 use tributary_runtime::{Counter, Gauge, Histogram, Metric, metric_specs, metrics};
+use tributary_wal::streams::Usage;
 
 use crate::run::{Content, Run, SeriesKind, Stream};
 

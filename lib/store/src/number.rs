@@ -1,7 +1,7 @@
 //! A small file that holds one number, with a checksum against flipped bits.
 
 use bytes::Bytes;
-use tributary_journal::disk::{self, Disk};
+use tributary_disk::Disk;
 use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub(crate) enum Found {
     Damaged,
 }
 
-pub(crate) async fn read(disk: &dyn Disk, path: &str) -> disk::Result<Found> {
+pub(crate) async fn read(disk: &dyn Disk, path: &str) -> tributary_disk::Result<Found> {
     let Some(text) = disk.read(path).await? else { return Ok(Found::Nothing) };
     let number = str::from_utf8(&text).ok().and_then(|text| text.split(' ').next()?.parse().ok());
     Ok(match number {
@@ -21,7 +21,7 @@ pub(crate) async fn read(disk: &dyn Disk, path: &str) -> disk::Result<Found> {
     })
 }
 
-pub(crate) async fn write(disk: &dyn Disk, path: &str, number: u16) -> disk::Result<()> {
+pub(crate) async fn write(disk: &dyn Disk, path: &str, number: u16) -> tributary_disk::Result<()> {
     disk.replace(path, Bytes::from(line(number))).await
 }
 
@@ -31,8 +31,8 @@ fn line(number: u16) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tributary_journal::disk::Files;
-    use tributary_journal::disk::memory::MemoryDisk;
+    use tributary_disk::Files;
+    use tributary_disk::memory::MemoryDisk;
 
     use super::*;
 

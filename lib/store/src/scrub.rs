@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-use tributary_journal::disk::Disk;
+use tributary_disk::Disk;
 use tributary_model::codec::hex;
 use tributary_runtime::{Clock, Shutdown};
 

@@ -8,11 +8,11 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
-use tributary_journal::log::LogError;
-use tributary_journal::log::streams::{self, Damage, StreamError, StreamsHandle, StreamsService};
+use tributary_disk::{Disk, DiskError, ErrorKind};
 use tributary_proto::ShardId;
 use tributary_runtime::Shutdown;
+use tributary_wal::LogError;
+use tributary_wal::streams::{self, Damage, StreamError, StreamsHandle, StreamsService};
 
 use crate::export::Exports;
 use crate::metrics::StoreMetrics;
@@ -93,7 +93,7 @@ impl Store {
         options: Options,
         consensus: Arc<dyn Consensus>,
         to_create: &[ShardId],
-    ) -> BoxFuture<'_, disk::Result<OpenedStore>> {
+    ) -> BoxFuture<'_, tributary_disk::Result<OpenedStore>> {
         Box::pin(async move {
             let has_peers = consensus.has_peers();
             check_shard_count(&*disk, options.shards, has_peers).await?;
@@ -187,7 +187,7 @@ impl Store {
 
     /// Deletes all shards and the log of a store that is not open. After a crash, the call has to
     /// be repeated.
-    pub async fn erase(disk: &dyn Disk) -> disk::Result<()> {
+    pub async fn erase(disk: &dyn Disk) -> tributary_disk::Result<()> {
         disk.remove_dir("shards").await?;
         disk.remove_dir(LOG_DIR).await?;
         disk.sync_dir("").await
@@ -225,7 +225,7 @@ fn phase(node: u64, shard: ShardId) -> f64 {
 async fn open_log(
     disk: Arc<dyn Disk>,
     options: streams::Options,
-) -> disk::Result<(StreamsService, StreamsHandle)> {
+) -> tributary_disk::Result<(StreamsService, StreamsHandle)> {
     let wrong = |kind, reason: String| DiskError::new(kind, LOG_DIR, "open the log", reason);
     let opened = StreamsService::open(disk, LOG_DIR, options).await;
     let (service, handle, recovered) = opened.map_err(|error| match error {
@@ -243,7 +243,11 @@ async fn open_log(
 
 /// Checks that the number of shards is the one that the store was created with: with another one,
 /// groups would be looked up in the wrong shard.
-async fn check_shard_count(disk: &dyn Disk, shards: u16, has_peers: bool) -> disk::Result<()> {
+async fn check_shard_count(
+    disk: &dyn Disk,
+    shards: u16,
+    has_peers: bool,
+) -> tributary_disk::Result<()> {
     let wrong =
         |reason: String| Err(DiskError::new(ErrorKind::Corrupt, COUNT_FILE, "opening", reason));
     disk.create_dir("shards").await?;

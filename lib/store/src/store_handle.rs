@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use tributary_journal::log::streams::{StreamReader, Usage};
 use tributary_model::Tenant;
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_runtime::{Clock, Histogram, Metric};
+use tributary_wal::streams::{StreamReader, Usage};
 
 use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteRequest, PartlyDeleted};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use tracing::warn;
+use tributary_disk::Files;
 use tributary_edge::{Edge, EdgeHandle};
-use tributary_journal::disk::Files;
 use tributary_model::Labels;
 use tributary_proto::Shards;
 use tributary_receivers::serving::Listeners;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tonic::transport::{Channel, Endpoint};
 use tracing::warn;
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_runtime::{Clock, Shutdown};
 
 use super::shop::Shop;

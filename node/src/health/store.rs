@@ -16,7 +16,7 @@ pub fn store(failures: &[ShardFailure]) -> ComponentHealth {
 
 #[cfg(test)]
 mod tests {
-    use tributary_journal::disk::{DiskError, ErrorKind};
+    use tributary_disk::{DiskError, ErrorKind};
     use tributary_proto::ShardId;
 
     use super::*;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use tributary_config::Config;
+use tributary_disk::DataDir;
+use tributary_disk::real::RealDisk;
 use tributary_identity::{NodeIdentity, Role};
-use tributary_journal::DataDir;
-use tributary_journal::disk::real::RealDisk;
 use tributary_runtime::SystemClock;
 
 use super::disk_space::DiskMeter;

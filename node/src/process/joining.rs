@@ -8,8 +8,8 @@ use tributary_backup::{PendingRestore, Restore, RestoreTarget};
 use tributary_bucket::BucketUrl;
 use tributary_client::{GrpcRegistrar, read_secret};
 use tributary_config::Config;
+use tributary_disk::Files;
 use tributary_identity::{JoinOptions, Role, bootstrap, is_registered, join};
-use tributary_journal::disk::Files;
 use tributary_link::pki::{CertificateAuthority, PeerName};
 use tributary_runtime::{Clock, SystemClock};
 

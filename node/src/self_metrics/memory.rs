@@ -12,7 +12,7 @@
 use std::fs;
 
 use tributary_config::Budgets;
-use tributary_journal::disk::real::RealDisk;
+use tributary_disk::real::RealDisk;
 use tributary_memory::{allocated_bytes, c_heap_bytes_beyond};
 use tributary_runtime::{Metric, MetricValue, metric_specs};
 

@@ -13,10 +13,10 @@ use openraft::{Config, ServerState, SnapshotPolicy, StepDownPolicy};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::error;
-use tributary_journal::log::streams::StreamError;
 use tributary_proto::Timeline;
 use tributary_runtime::Shutdown;
 use tributary_store::{LogPosition, ReplicaState};
+use tributary_wal::streams::StreamError;
 
 use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;

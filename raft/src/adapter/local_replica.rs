@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tributary_journal::log::streams::StreamsHandle;
 use tributary_metadata::RaftGroupId;
 use tributary_proto::Timeline;
 use tributary_store::{Replica, ReplicaState};
+use tributary_wal::streams::StreamsHandle;
 
 use crate::adapter::metadata_replica::MetadataReplica;
 use crate::adapter::types::{VOTE, decode_vote};

@@ -16,10 +16,10 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{StreamError, StreamId, StreamsHandle};
 use tributary_proto::Timeline;
 use tributary_store::{EntryContent, LogEntry, ReplicaState};
+use tributary_wal::Index;
+use tributary_wal::streams::{StreamError, StreamId, StreamsHandle};
 
 use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;

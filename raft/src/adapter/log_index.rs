@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use tracing::warn;
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{StreamError, StreamId, StreamReader};
 use tributary_store::{EntryContent, Leader, LogEntry, LogPosition};
+use tributary_wal::Index;
+use tributary_wal::streams::{StreamError, StreamId, StreamReader};
 
 use crate::adapter::types::{Entry, LogId, Members, Proposal, decode_members, last_of, log_id};
 

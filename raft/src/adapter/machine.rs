@@ -12,9 +12,9 @@ use std::time::Duration;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
-use tributary_journal::log::Index;
 use tributary_runtime::Shutdown;
 use tributary_store::Replica;
+use tributary_wal::Index;
 
 use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;

@@ -10,11 +10,11 @@ use openraft::{EntryPayload, RaftLogReader};
 use tokio::sync::{Mutex, watch};
 use tracing::{error, warn};
 use tributary_access::stored::Stored;
-use tributary_journal::disk::{self, Disk};
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
+use tributary_disk::Disk;
 use tributary_metadata::{Checkpoint, Content, RaftGroupId, Rejection};
 use tributary_store::{Leader, LogPosition, ReplicaState};
+use tributary_wal::Index;
+use tributary_wal::streams::{MetadataKey, StreamId, StreamsHandle};
 
 use crate::adapter::types::{Entry, Proposal, TypeConfig, leader_of};
 use crate::node::raft_node::RaftNode;
@@ -50,7 +50,7 @@ impl MetadataReplica {
         log: StreamsHandle,
         first: Content,
         is_new: bool,
-    ) -> disk::Result<Self> {
+    ) -> tributary_disk::Result<Self> {
         let (id, file) = match first {
             Content::Metadata(_) => (RaftGroupId::METADATA, METADATA_FILE),
             Content::RuleStates(_) => (RaftGroupId::RULE_STATES, RULE_STATES_FILE),
@@ -159,7 +159,7 @@ impl MetadataReplica {
         &self,
         checkpoint: Checkpoint,
         metadata: Vec<(MetadataKey, Bytes)>,
-    ) -> tributary_journal::log::streams::Result<()> {
+    ) -> tributary_wal::streams::Result<()> {
         self.state.send_replace(None);
         // The log of a new generation begins with low indexes again.
         self.outcomes.lock().await.clear();

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use openraft::vote::leader_id_adv::LeaderId;
 use openraft::{EmptyNode, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
-use tributary_journal::log::streams::MetadataKey;
 use tributary_metadata::is_majority;
 use tributary_store::{Answer, Leader, LogPosition};
+use tributary_wal::streams::MetadataKey;
 
 #[cfg(madsim)]
 type Runtime = super::simulated_runtime::SimulatedRuntime;

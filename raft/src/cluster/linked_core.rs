@@ -12,14 +12,14 @@ use rand::random;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_access::stored::Stored;
-use tributary_journal::disk::{self, Disk, Files};
-use tributary_journal::message::{inflated_bundle_bytes, inflated_bytes};
+use tributary_disk::{Disk, Files};
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_metadata::{Departure, Membership, RestoredState};
 use tributary_proto::link::{CoreIdentity, Join, RequestKind, ResponseKind};
 use tributary_runtime::Clock;
 use tributary_store::Store;
+use tributary_wal::message::{inflated_bundle_bytes, inflated_bytes};
 
 use crate::adapter::metadata_replica::{METADATA_FILE, RULE_STATES_FILE};
 use crate::cluster::membership_error::MembershipError;
@@ -101,12 +101,15 @@ impl LinkedCore {
     }
 
     /// Whether a core has ever started from a data folder.
-    pub async fn has_started(files: &dyn Files) -> disk::Result<bool> {
+    pub async fn has_started(files: &dyn Files) -> tributary_disk::Result<bool> {
         Ok(files.read(NODE_FILE).await?.is_some())
     }
 
     /// Prepares an empty data folder, so that the core that starts from it restores a cluster.
-    pub async fn prepare_restore(files: &dyn Files, state: &RestoredState) -> disk::Result<()> {
+    pub async fn prepare_restore(
+        files: &dyn Files,
+        state: &RestoredState,
+    ) -> tributary_disk::Result<()> {
         files.replace(RESTORE_FILE, state.encode()).await
     }
 

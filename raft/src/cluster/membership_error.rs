@@ -1,7 +1,7 @@
 //! Why a core cannot take part in a cluster.
 
 use thiserror::Error;
-use tributary_journal::disk::DiskError;
+use tributary_disk::DiskError;
 use tributary_proto::link::UnfitBuild;
 
 #[derive(Debug, Error)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tracing::warn;
 use tributary_access::stored::Stored;
-use tributary_journal::disk::{self, Disk};
+use tributary_disk::Disk;
 use tributary_metadata::Membership;
 
 pub(crate) const NODE_FILE: &str = "NODE";
@@ -51,7 +51,10 @@ impl NodeFile {
 
     /// Saves a newer membership. If that fails, the old one does no harm, unless it makes the core
     /// believe after a restart that it is alone. Only then is the error returned.
-    pub(crate) async fn save_membership(&self, membership: &Membership) -> disk::Result<()> {
+    pub(crate) async fn save_membership(
+        &self,
+        membership: &Membership,
+    ) -> tributary_disk::Result<()> {
         let saved = self.update(|record| {
             // An operator may have forced a new cluster, which this process does not use yet.
             if record.membership.as_ref().is_none_or(|saved| saved.version < membership.version) {
@@ -65,7 +68,10 @@ impl NodeFile {
     }
 
     /// Changes the file. `record` returns the change only once it is durable.
-    pub(crate) async fn update(&self, change: impl FnOnce(&mut NodeRecord)) -> disk::Result<()> {
+    pub(crate) async fn update(
+        &self,
+        change: impl FnOnce(&mut NodeRecord),
+    ) -> tributary_disk::Result<()> {
         let _writing = self.writing.lock().await;
         let mut record = self.record();
         change(&mut record);

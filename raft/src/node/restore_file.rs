@@ -1,13 +1,15 @@
 //! The file `RESTORE` in a core's data folder: the state with which a restored cluster begins.
 
 use tributary_access::stored::Stored;
-use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
+use tributary_disk::{DiskError, ErrorKind, Files};
 use tributary_metadata::RestoredState;
 
 pub(crate) const RESTORE_FILE: &str = "RESTORE";
 
 /// Returns `None` unless the data folder was prepared for a restore.
-pub(crate) async fn read_restore_file(files: &dyn Files) -> disk::Result<Option<RestoredState>> {
+pub(crate) async fn read_restore_file(
+    files: &dyn Files,
+) -> tributary_disk::Result<Option<RestoredState>> {
     let Some(stored) = files.read(RESTORE_FILE).await? else { return Ok(None) };
     let reason = "it is damaged: restore into an empty folder";
     let damaged = || DiskError::new(ErrorKind::Corrupt, RESTORE_FILE, "read", reason);

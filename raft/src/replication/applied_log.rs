@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{StreamError, StreamId, StreamReader};
 use tributary_proto::{ShardId, Timeline};
+use tributary_wal::Index;
+use tributary_wal::streams::{StreamError, StreamId, StreamReader};
 
 use crate::replication::exports::PREFIX;
 use crate::replication::raft_groups::RaftGroups;

@@ -18,8 +18,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 use tributary_access::stored::Stored;
-use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_journal::log::streams::MetadataKey;
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_link::LinkError;
 use tributary_metadata::Checkpoint;
 use tributary_proto::Timeline;
@@ -27,6 +26,7 @@ use tributary_proto::link::{Export, ExportResponse, ReadFile, ReleaseExport};
 use tributary_runtime::{Gauge, Shutdown};
 use tributary_store::export::{Import, Manifest, Part, ReadExported};
 use tributary_store::{LogPosition, Replica};
+use tributary_wal::streams::MetadataKey;
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;

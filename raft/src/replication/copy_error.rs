@@ -1,9 +1,9 @@
 //! Why a replica cannot be exported by its leader, or copied by another core.
 
 use thiserror::Error;
-use tributary_journal::log::streams::StreamError;
 use tributary_link::LinkError;
 use tributary_store::export::ExportError;
+use tributary_wal::streams::StreamError;
 
 use crate::error::ReplicationError;
 

@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use tributary_access::stored::Stored;
-use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_metadata::{
     Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, SkippedEntry, is_majority,
 };
@@ -20,6 +19,7 @@ use tributary_proto::link::{Delete, ShardProgress};
 use tributary_proto::{ProposeError, ShardId};
 use tributary_runtime::Metric;
 use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replica};
+use tributary_wal::MAX_RECORD_BYTES;
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::error::ReplicationError;

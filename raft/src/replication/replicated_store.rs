@@ -7,12 +7,12 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 use tokio::time::sleep;
 use tracing::warn;
-use tributary_journal::disk::{self, Disk};
-use tributary_journal::log::streams::{StreamError, StreamsHandle};
+use tributary_disk::Disk;
 use tributary_metadata::{ClusterMetadata, Content, Membership, Placement};
 use tributary_proto::ShardId;
 use tributary_runtime::{Clock, Shutdown};
 use tributary_store::{Options, ReplicaState, Store, StoreHandle};
+use tributary_wal::streams::{StreamError, StreamsHandle};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::metadata_replica::MetadataReplica;
@@ -53,7 +53,7 @@ impl ReplicatedStore {
         disk: Arc<dyn Disk>,
         options: Options,
         node: Arc<RaftNode>,
-    ) -> BoxFuture<'static, disk::Result<(Self, StoreHandle)>> {
+    ) -> BoxFuture<'static, tributary_disk::Result<(Self, StoreHandle)>> {
         Box::pin(async move {
             let options = Options { shards: node.membership().shards, ..options };
             let groups = RaftGroups::new(&options, node.clone());
@@ -98,7 +98,7 @@ impl ReplicatedStore {
     pub async fn open_alone(
         disk: &(impl Disk + Clone),
         options: Options,
-    ) -> disk::Result<(Self, StoreHandle)> {
+    ) -> tributary_disk::Result<(Self, StoreHandle)> {
         let core = CoreOptions::default();
         let membership = Membership::first(1, core.member(), options.shards, core.settings);
         Self::open(

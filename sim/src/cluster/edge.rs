@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
 use tributary_access::Access;
+use tributary_disk::DataDir;
 use tributary_edge::remote_write::RemoteWrite;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards, leave};
 use tributary_forward::{
@@ -15,7 +16,6 @@ use tributary_forward::{
     SamplerOptions,
 };
 use tributary_identity::{JoinToken, Role, follow_cores, renew_as_edge};
-use tributary_journal::DataDir;
 use tributary_link::Link;
 use tributary_model::{Labels, Signal, Tenant};
 use tributary_otlp::Config;

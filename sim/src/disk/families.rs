@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tributary_journal::disk::{Batch, ColumnFamilies, ColumnFamilyId, Op, Result, Snapshot};
+use tributary_disk::{Batch, ColumnFamilies, ColumnFamilyId, Op, Result, Snapshot};
 
 use super::SimDisk;
 use crate::bug::InjectedBug;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tributary_journal::disk::{File, Result};
+use tributary_disk::{File, Result};
 
 use super::SimDisk;
 

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 
 use super::SimDisk;
 

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::{ColumnFamilies, Disk, File, Files, Lock, Result};
+use tributary_disk::memory::MemoryDisk;
+use tributary_disk::{ColumnFamilies, Disk, File, Files, Lock, Result};
 
 mod families;
 mod file;

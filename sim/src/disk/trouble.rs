@@ -3,8 +3,8 @@
 
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
-use tributary_journal::disk::ErrorKind;
-use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_disk::ErrorKind;
+use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 
 use crate::random::{one_in, one_of};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tributary_backup::{Bucket, Restore, RestoreTarget};
 use tributary_core::{Core, Environment, Options};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_runtime::SystemClock;
 
 use super::{Violation, violated};

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_metadata::Rejection;
 use tributary_proto::link::{Levels, RequestKind};
 use tributary_raft::ChangeError;

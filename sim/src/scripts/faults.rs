@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_core::testing::{PRODUCER, SHARDS, batch, batch_of};
-use tributary_journal::disk::memory::{Fault, Operation};
-use tributary_journal::log::streams::{MetadataKey, StreamId};
+use tributary_disk::memory::{Fault, Operation};
 use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_runtime::DAY_MS;
 use tributary_store::{PANICKING_TENANT, View};
+use tributary_wal::streams::{MetadataKey, StreamId};
 
 use super::steps::{raft_group_of, until};
 use crate::clock::now_ms;

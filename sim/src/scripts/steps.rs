@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::sleep;
 use tributary_core::testing::{SHARDS, batch, watermark};
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_metadata::MetadataCommand;
 use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;

@@ -1,14 +1,14 @@
 //! Any bytes as the stream of a request from an edge. What a core inflates is what it has reserved
 //! memory for.
 
-use tributary_journal::message::{
-    MAX_BUNDLE_BYTES, decode_bundle, decode_message, encode_message, inflated_bundle_bytes,
-    inflated_bytes,
-};
 use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};
 use tributary_model::{DeltaSet, decode_exemplars, sections};
 use tributary_proto::ProducerMessage;
 use tributary_proto::link::{LinkRequest, RequestKind};
+use tributary_wal::message::{
+    MAX_BUNDLE_BYTES, decode_bundle, decode_message, encode_message, inflated_bundle_bytes,
+    inflated_bytes,
+};
 
 use crate::block_on::block_on;
 

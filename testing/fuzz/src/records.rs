@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tributary_disk::Files;
+use tributary_disk::memory::MemoryDisk;
 use tributary_edge::fuzzing;
-use tributary_journal::disk::Files;
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::log::{Index, LogError, Options, Recovered, Result, SegmentLog};
+use tributary_wal::{Index, LogError, Options, Recovered, Result, SegmentLog};
 
 use crate::block_on::block_on;
 

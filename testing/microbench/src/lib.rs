@@ -14,8 +14,8 @@ use futures::future::try_join_all;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tributary_bench::folder::Sizes;
-use tributary_journal::DataDir;
-use tributary_journal::disk::real::{self, RealDisk};
+use tributary_disk::DataDir;
+use tributary_disk::real::{self, RealDisk};
 use tributary_metadata::Settings;
 use tributary_model::Tenant;
 use tributary_proto::{

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_access::Cipher;
-use tributary_journal::FORMAT;
+use tributary_disk::FORMAT;
 use tributary_runtime::{Backoff, Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
 

@@ -9,9 +9,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tributary_journal::message::{compress, decompress};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_proto::{ShardId, Timeline};
+use tributary_wal::message::{compress, decompress};
 use xxhash_rust::xxh3::xxh3_64;
 
 const LOG_V1: u8 = 2;

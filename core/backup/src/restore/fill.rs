@@ -10,7 +10,7 @@ use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
 use tracing::{info, warn};
-use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_proto::{ShardId, Timeline};
 use tributary_store::export::{ExportError, Import, Part};
 use tributary_store::{Replica, ReplicaState};

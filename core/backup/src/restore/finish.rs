@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_metadata::AuditRecord;
 use tributary_raft::Cluster;
 

@@ -1,7 +1,7 @@
 //! The file in which a data folder remembers its restore, until that has finished.
 
 use serde::{Deserialize, Serialize};
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 
 use crate::error::{BackupError, Result};
 use crate::objects::restore_record::RestoreRecord;

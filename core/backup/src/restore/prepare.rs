@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::{info, warn};
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{
     Actor, AuditEvent, AuditOwner, AuditRecord, DataLoss, LossCause, Membership, RestoredState,

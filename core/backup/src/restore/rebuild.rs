@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
-use tributary_journal::disk::ErrorKind;
+use tributary_disk::ErrorKind;
 use tributary_metadata::{
     ClusterMetadata, DataLoss, LossCause, Membership, MetadataCommand, Rejection,
 };

@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 use tributary_admin_proto::DiskStatus;
-use tributary_journal::disk;
 use tributary_raft::Cluster;
 use tributary_runtime::{DAY_MS, Metric, metric_specs};
 use tributary_store::DayBytes;
@@ -91,7 +90,7 @@ impl DiskMonitor {
         }
     }
 
-    async fn update_forecast(&self, overhead: &mut Overhead) -> disk::Result<()> {
+    async fn update_forecast(&self, overhead: &mut Overhead) -> tributary_disk::Result<()> {
         let Some(space) = *self.space.lock() else { return Ok(()) };
         if space.is_nearly_full() {
             // What the operator removes now must not count afterwards.
@@ -113,7 +112,7 @@ impl DiskMonitor {
     }
 
     /// Adds up the replicas on this core.
-    async fn tenants(&self) -> disk::Result<Vec<TenantData>> {
+    async fn tenants(&self) -> tributary_disk::Result<Vec<TenantData>> {
         let usual = self.cluster.membership().settings.retention;
         let metadata = self.cluster.metadata();
         let mut tenants = BTreeMap::new();

@@ -13,9 +13,6 @@ use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 use tributary_access::stored::Stored;
-use tributary_journal::message::{
-    decode_bundle, decode_message, inflated_bundle_bytes, inflated_bytes,
-};
 use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_model::codec::DecodeError;
@@ -27,6 +24,9 @@ use tributary_proto::link::{
 use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards};
 use tributary_raft::{ChangeError, Cluster, ReplicationError};
 use tributary_runtime::off_runtime_if_large;
+use tributary_wal::message::{
+    decode_bundle, decode_message, inflated_bundle_bytes, inflated_bytes,
+};
 
 use super::duplicates::DuplicateFinder;
 use super::relay::RelayService;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     DeltaSet, Exemplar, ExemplarsByGroup, Family, Group, GroupContent, Labels, Layout, PEER,
     PEER_KIND, SpanIds, SpanKind, StatusCode, Tenant, WindowEnd, encode_exemplars,

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::{try_join, try_join_all};
-use tributary_journal::disk;
 use tributary_model::{
     Exemplar, Exemplars, Family, Group, GroupId, Labels, METRIC_NAME, Metric, Naming, PEER,
     PEER_KIND,
@@ -75,7 +74,7 @@ async fn read_shard(
     selection: &Selection,
     naming: &Naming,
     calls: &AtomicUsize,
-) -> disk::Result<Vec<SeriesExemplars>> {
+) -> tributary_disk::Result<Vec<SeriesExemplars>> {
     // An exemplar is stored under the end of its minute.
     let to_ms = selection.end.saturating_add(MINUTE_MS - 1).div_euclid(MINUTE_MS) * MINUTE_MS;
     let groups = Vec::from_iter(find_ends(view, selection, naming, to_ms).await?);
@@ -104,7 +103,7 @@ async fn find_ends(
     Selection { tenant, matchers, start, .. }: &Selection,
     naming: &Naming,
     to_ms: TimeMs,
-) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
+) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
     let equal = |name: &str, value: &str| {
         Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
     };

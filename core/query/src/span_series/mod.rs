@@ -59,7 +59,7 @@ use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tracing::{Instrument, debug_span};
-use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_model::{Labels, Naming, Tenant};
 use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Exemplar, Exemplars, Family, Group, GroupContent, Labels, Layout, METRIC_NAME,
     SpanIds, Tenant, WindowEnd, encode_exemplars,

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tributary_core::testing::join_edge;
 use tributary_core::{Core, CoreHandle, Environment};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     DeltaSet, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant, WindowEnd, rfc3339,
 };

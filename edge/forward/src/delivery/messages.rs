@@ -282,7 +282,7 @@ fn text(error: impl ToString) -> String {
 /// Prepares all rounds of an entry, and checks the size of each message and the sum of the items.
 #[cfg(feature = "fuzzing")]
 pub(crate) fn check_rounds(destination: &Destination, entry: Entry) {
-    use tributary_journal::log::Index;
+    use tributary_wal::Index;
 
     let items = u64::from(entry.items);
     let input = Input { entries: vec![(Index(0), entry)], end: Index(1) };

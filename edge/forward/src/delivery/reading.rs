@@ -1,7 +1,7 @@
 //! Reads the entries of one round from a queue.
 
-use tributary_journal::log::{Index, LogError};
 use tributary_model::Signal;
+use tributary_wal::{Index, LogError};
 
 use crate::addressed_entry::AddressedEntry;
 use crate::destination::Destination;

@@ -12,8 +12,8 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_access::Access;
-use tributary_journal::log::LogError;
 use tributary_runtime::{Backoff, Outcome, off_runtime_if_large};
+use tributary_wal::LogError;
 
 use super::messages;
 use super::reading::Input;

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 use tributary_access::Account;
-use tributary_journal::log::Index;
 use tributary_runtime::Gauge;
+use tributary_wal::Index;
 
 use super::progress::{Bookmark, Plan, Progress};
 use crate::destination_metrics::{Backlog, DestinationMetrics, DropReason};

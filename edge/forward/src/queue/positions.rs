@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
-use tributary_journal::disk::{DiskError, Files};
+use tributary_disk::{DiskError, Files};
 
 /// The positions in each queue, by the name of its folder.
 #[derive(Default, PartialEq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use tributary_journal::log::Index;
+use tributary_wal::Index;
 
 #[derive(Default)]
 pub(super) struct Progress {

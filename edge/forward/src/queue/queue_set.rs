@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tracing::warn;
 use tributary_access::fits_share;
-use tributary_journal::disk::{DiskError, Files};
-use tributary_journal::log::LogError;
+use tributary_disk::{DiskError, Files};
 use tributary_model::{Signal, Tenant};
 use tributary_receivers::IngestError;
 use tributary_runtime::{Metric, metric_specs};
+use tributary_wal::LogError;
 
 use super::cursor::Cursor;
 use super::positions::{Positions, QueuePositions};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tributary_access::Account;
-use tributary_journal::log::{Index, LogError};
 use tributary_runtime::Shutdown;
+use tributary_wal::{Index, LogError};
 
 use super::cursor::Cursor;
 use super::positions::QueuePositions;

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
-use tributary_journal::disk::DiskError;
-use tributary_journal::log::LogError;
+use tributary_disk::DiskError;
 use tributary_receivers::IngestError;
+use tributary_wal::LogError;
 
 use super::positions::QueuePositions;
 use super::queue_key::{QueueFolder, QueueKey};

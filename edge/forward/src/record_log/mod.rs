@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tracing::warn;
-use tributary_journal::disk::Files;
-use tributary_journal::log::{self, Index, LogError, SegmentLog};
+use tributary_disk::Files;
 use tributary_runtime::{Counter, Gauge};
+use tributary_wal::{Index, LogError, SegmentLog};
 
 pub(crate) use reader::RecordReader;
 use tail::Tail;
@@ -52,7 +52,7 @@ impl RecordLog {
         segment_bytes: u64,
         totals: Arc<LogTotals>,
     ) -> Result<Arc<Self>, LogError> {
-        let options = log::Options { segment_bytes };
+        let options = tributary_wal::Options { segment_bytes };
         let (segments, recovered) = SegmentLog::open(files, dir, options).await?;
         for damage in &recovered.damaged {
             totals.damaged.add(damage.to.0 - damage.from.0);

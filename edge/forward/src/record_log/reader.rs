@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tracing::warn;
-use tributary_journal::log::{Index, LogError, LogReader};
+use tributary_wal::{Index, LogError, LogReader};
 
 use super::RecordLog;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use tributary_journal::log::Index;
 use tributary_runtime::Gauge;
+use tributary_wal::Index;
 
 /// How long records stay, so that the memory goes to the logs that are being written.
 const KEEP_FOR: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tributary_access::Access;
-use tributary_journal::disk::Files;
+use tributary_disk::Files;
 use tributary_proto::DecisionRelay;
 use tributary_receivers::LARGE_BYTES;
 use tributary_runtime::{Clock, Gauge};

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
-use tributary_journal::log::{Index, LogError};
 use tributary_model::Signal;
 use tributary_otlp::count_items;
 use tributary_runtime::off_runtime_if_large;
+use tributary_wal::{Index, LogError};
 
 use super::record::Record;
 use super::tenant::TenantSampler;

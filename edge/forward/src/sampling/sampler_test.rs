@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tributary_access::{Access, TenantRegistry, TenantSpec};
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{Signal, Tenant, Threshold};
 use tributary_proto::DecisionRelay;
 use tributary_proto::link::{ShareDecisions, SharedDecisions};

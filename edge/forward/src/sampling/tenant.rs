@@ -8,10 +8,10 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
 use tokio::time::Instant;
-use tributary_journal::log::{Index, LogError, MAX_RECORD_BYTES};
 use tributary_model::{TailSampling, Tenant, Threshold};
 use tributary_receivers::IngestError;
 use tributary_runtime::{Metric, metric_specs};
+use tributary_wal::{Index, LogError, MAX_RECORD_BYTES};
 
 use super::environment::Environment;
 use super::metrics::SamplerMetrics;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use tributary_journal::log::Index;
 use tributary_model::Threshold;
+use tributary_wal::Index;
 
 use super::record::{Decision, Summary, hash};
 use crate::message::span::{Span, TraceId};

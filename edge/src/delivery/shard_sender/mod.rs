@@ -25,14 +25,14 @@ use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug_span, error, info, warn};
-use tributary_journal::decode_message;
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::StreamError;
 use tributary_proto::{
     Ack, DeltaBatch, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
     Timeline,
 };
 use tributary_runtime::{Backoff, Clock, Shutdown};
+use tributary_wal::Index;
+use tributary_wal::decode_message;
+use tributary_wal::streams::StreamError;
 
 use crate::delivery::backup_marks::BackupMarks;
 use crate::delivery::damage_report::DamageReport;

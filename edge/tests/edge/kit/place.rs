@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tempfile::TempDir;
-use tributary_journal::disk::Files;
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::real::{self, RealDisk};
+use tributary_disk::Files;
+use tributary_disk::memory::MemoryDisk;
+use tributary_disk::real::{self, RealDisk};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_disk::Files;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options};
-use tributary_journal::disk::Files;
 use tributary_proto::{BootId, EdgeId, ProducerId, Shards};
 use tributary_runtime::{Clock, Shutdown};
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use tributary_disk::Files;
+use tributary_disk::memory::MemoryDisk;
 use tributary_edge::{EdgeHandle, EdgeMetrics, Options, TraceResponse};
-use tributary_journal::disk::Files;
-use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::SPAN_WEIGHT;
 use tributary_receivers::IngestError;
 use tributary_runtime::Clock;

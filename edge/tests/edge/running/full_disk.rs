@@ -8,8 +8,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::yield_now;
 use tokio::time::sleep;
+use tributary_disk::memory::MemoryDisk;
 use tributary_edge::{Options, TraceResponse};
-use tributary_journal::disk::memory::MemoryDisk;
 use tributary_receivers::IngestError;
 use tributary_runtime::Clock;
 

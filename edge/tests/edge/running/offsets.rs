@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tributary_disk::memory::MemoryDisk;
 use tributary_edge::{Options, TraceRequest};
-use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::Signal;
 use tributary_receivers::{Consumer, ExportRequest, SourceOffset};
 use tributary_runtime::Clock;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tributary_disk::Files;
+use tributary_disk::memory::MemoryDisk;
 use tributary_edge::{BootIdentity, Edge, EdgeError, Options};
-use tributary_journal::disk::Files;
-use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{EdgeId, ProducerId};
 use tributary_runtime::testing::ManualClock;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
+use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_edge::{Options, TraceRequest};
-use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::{SPAN_WEIGHT, Tenant};
 use tributary_receivers::IngestError;
 

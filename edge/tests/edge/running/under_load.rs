@@ -7,9 +7,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
+use tributary_disk::memory::MemoryDisk;
+use tributary_disk::{File, Files, Lock};
 use tributary_edge::{EdgeHandle, Options};
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::{self, File, Files, Lock};
 use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
 
@@ -29,47 +29,47 @@ struct SlowFile(Arc<dyn File>);
 
 #[async_trait]
 impl Files for SlowDisk {
-    async fn open(&self, path: &str) -> disk::Result<Arc<dyn File>> {
+    async fn open(&self, path: &str) -> tributary_disk::Result<Arc<dyn File>> {
         Ok(Arc::new(SlowFile(self.0.open(path).await?)))
     }
 
-    async fn read(&self, path: &str) -> disk::Result<Option<Bytes>> {
+    async fn read(&self, path: &str) -> tributary_disk::Result<Option<Bytes>> {
         self.0.read(path).await
     }
 
-    async fn replace(&self, path: &str, bytes: Bytes) -> disk::Result<()> {
+    async fn replace(&self, path: &str, bytes: Bytes) -> tributary_disk::Result<()> {
         self.0.replace(path, bytes).await
     }
 
-    async fn list(&self, dir: &str) -> disk::Result<Vec<String>> {
+    async fn list(&self, dir: &str) -> tributary_disk::Result<Vec<String>> {
         self.0.list(dir).await
     }
 
-    async fn create_dir(&self, dir: &str) -> disk::Result<()> {
+    async fn create_dir(&self, dir: &str) -> tributary_disk::Result<()> {
         self.0.create_dir(dir).await
     }
 
-    async fn sync_dir(&self, dir: &str) -> disk::Result<()> {
+    async fn sync_dir(&self, dir: &str) -> tributary_disk::Result<()> {
         self.0.sync_dir(dir).await
     }
 
-    async fn rename(&self, from: &str, to: &str) -> disk::Result<()> {
+    async fn rename(&self, from: &str, to: &str) -> tributary_disk::Result<()> {
         self.0.rename(from, to).await
     }
 
-    async fn remove(&self, path: &str) -> disk::Result<()> {
+    async fn remove(&self, path: &str) -> tributary_disk::Result<()> {
         self.0.remove(path).await
     }
 
-    async fn remove_dir(&self, dir: &str) -> disk::Result<()> {
+    async fn remove_dir(&self, dir: &str) -> tributary_disk::Result<()> {
         self.0.remove_dir(dir).await
     }
 
-    async fn link(&self, from: &str, to: &str) -> disk::Result<()> {
+    async fn link(&self, from: &str, to: &str) -> tributary_disk::Result<()> {
         self.0.link(from, to).await
     }
 
-    async fn lock(&self, path: &str) -> disk::Result<Box<dyn Lock>> {
+    async fn lock(&self, path: &str) -> tributary_disk::Result<Box<dyn Lock>> {
         self.0.lock(path).await
     }
 }
@@ -80,29 +80,29 @@ impl File for SlowFile {
         self.0.len()
     }
 
-    async fn append(&self, bytes: Bytes) -> disk::Result<()> {
+    async fn append(&self, bytes: Bytes) -> tributary_disk::Result<()> {
         self.0.append(bytes).await
     }
 
-    async fn sync(&self) -> disk::Result<()> {
+    async fn sync(&self) -> tributary_disk::Result<()> {
         sleep(SYNC).await;
         self.0.sync().await
     }
 
-    async fn truncate(&self, len: u64) -> disk::Result<()> {
+    async fn truncate(&self, len: u64) -> tributary_disk::Result<()> {
         self.0.truncate(len).await
     }
 
-    async fn append_sync(&self, bytes: Bytes) -> disk::Result<()> {
+    async fn append_sync(&self, bytes: Bytes) -> tributary_disk::Result<()> {
         sleep(SYNC).await;
         self.0.append_sync(bytes).await
     }
 
-    async fn rewrite(&self, offset: u64) -> disk::Result<()> {
+    async fn rewrite(&self, offset: u64) -> tributary_disk::Result<()> {
         self.0.rewrite(offset).await
     }
 
-    async fn read_at(&self, offset: u64, len: usize) -> disk::Result<Bytes> {
+    async fn read_at(&self, offset: u64, len: usize) -> tributary_disk::Result<Bytes> {
         self.0.read_at(offset, len).await
     }
 }

@@ -1,9 +1,9 @@
 //! Errors of exports, imports and replaced shards.
 
 use thiserror::Error;
-use tributary_journal::disk::DiskError;
-use tributary_journal::log::streams::StreamError;
+use tributary_disk::DiskError;
 use tributary_proto::ProposeError;
+use tributary_wal::streams::StreamError;
 
 #[derive(Debug, Error)]
 pub enum ExportError {

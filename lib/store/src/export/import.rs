@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use tributary_journal::disk::{self, Disk};
+use tributary_disk::Disk;
 
 use super::error::ExportError;
 use super::manifest::{FileSum, Part};
@@ -16,7 +16,7 @@ const FILES_AT_ONCE: usize = 2;
 
 /// Reads a file of an exported shard by its name. `None` if it is missing.
 pub type ReadExported =
-    Arc<dyn Fn(String) -> BoxFuture<'static, disk::Result<Option<Bytes>>> + Send + Sync>;
+    Arc<dyn Fn(String) -> BoxFuture<'static, tributary_disk::Result<Option<Bytes>>> + Send + Sync>;
 
 /// An exported shard, with the way to its files.
 pub struct Import {

@@ -32,7 +32,7 @@ pub use error::ExportError;
 pub use import::{Import, ReadExported};
 pub use manifest::{FileSum, Manifest, Part};
 
-use tributary_journal::disk::{self, Disk, Files};
+use tributary_disk::{Disk, Files};
 
 type Result<T> = std::result::Result<T, ExportError>;
 
@@ -109,7 +109,7 @@ impl Exports {
     }
 
     /// Removes an export atomically: after a crash it is there in full, or not at all.
-    async fn remove(&self, dir: &str) -> disk::Result<()> {
+    async fn remove(&self, dir: &str) -> tributary_disk::Result<()> {
         self.disk.remove_dir(REMOVED_DIR).await?;
         self.disk.rename(dir, REMOVED_DIR).await?;
         self.disk.sync_dir(DIR).await?;
@@ -117,7 +117,7 @@ impl Exports {
         self.disk.sync_dir(DIR).await
     }
 
-    async fn is_unfinished(&self, dir: &str) -> disk::Result<bool> {
+    async fn is_unfinished(&self, dir: &str) -> tributary_disk::Result<bool> {
         Ok(self.disk.read(&format!("{dir}/{UNFINISHED}")).await?.is_some())
     }
 
@@ -144,14 +144,14 @@ impl Exports {
     }
 
     /// Names of the exports. Ignores files with other names.
-    async fn names(&self) -> disk::Result<Vec<String>> {
+    async fn names(&self) -> tributary_disk::Result<Vec<String>> {
         let mut names = self.disk.list(DIR).await?;
         names.retain(|name| dir_of(name).is_ok());
         Ok(names)
     }
 
     /// Removes leftovers. No export may be in progress.
-    async fn remove_leftovers(&self) -> disk::Result<()> {
+    async fn remove_leftovers(&self) -> tributary_disk::Result<()> {
         self.disk.remove_dir(REMOVED_DIR).await?;
         for name in self.names().await? {
             let dir = format!("{DIR}/{name}");

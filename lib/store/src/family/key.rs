@@ -1,7 +1,7 @@
 //! Keys that sort in the order of their fields: integers are big-endian, and times have their sign
 //! bit flipped.
 
-use tributary_journal::disk::KeyRange;
+use tributary_disk::KeyRange;
 
 #[derive(Debug)]
 pub(crate) struct KeyWriter(Vec<u8>);

@@ -27,7 +27,7 @@ pub(crate) use key::{KeyWriter, after_key, after_prefix, all_of, one};
 pub(crate) use partition::{DAY, DAY_MS, Day, EIGHT_HOURS, HOUR, TimePartition};
 pub(crate) use tier::CutoffsByTenant;
 pub use tier::{RetentionCutoffs, Tier};
-use tributary_journal::disk::{ARCHIVE_FAMILY, ColumnFamilyId};
+use tributary_disk::{ARCHIVE_FAMILY, ColumnFamilyId};
 
 pub(crate) const NAMES: &[&str] = &["commit", "recent", ARCHIVE_FAMILY];
 pub(crate) const COMMIT: ColumnFamilyId = 0;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_journal::disk::Batch;
+use tributary_disk::Batch;
 
 use super::chunk::ChunkBuilder;
 use super::content::Stream;

@@ -1,6 +1,6 @@
 //! The description of a run.
 
-use tributary_journal::disk::{ColumnFamilyId, KeyRange};
+use tributary_disk::{ColumnFamilyId, KeyRange};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::content::{Content, SeriesKind, Stream};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Family, Group, GroupContent, Labels, Layout, METRIC_NAME, Metric, Naming,
     Tenant, WindowEnd,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{Delta, DeltaSet, Family, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_proto::{Ack, ShardId};
 use tributary_runtime::DAY_MS;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SampleValue, SeriesId, Tenant,
     WindowEnd,

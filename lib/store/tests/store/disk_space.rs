@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use tributary_journal::disk::real::{self, RealDisk};
+use tributary_disk::real::{self, RealDisk};
 use tributary_model::{DeltaSet, Labels, Tenant};
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_runtime::DAY_MS;

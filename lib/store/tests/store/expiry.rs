@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, Limit, SampleValue,
     SeriesContent, SeriesId, Tenant, WindowEnd,

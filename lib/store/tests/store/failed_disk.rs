@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
-use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
-use tributary_journal::disk::{Disk, ErrorKind, Files};
-use tributary_journal::log::streams;
+use tributary_disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_disk::{Disk, ErrorKind, Files};
 use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, Labels, Layout, SPAN_WEIGHT, SeriesId, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 use tributary_store::{Options, Projection, View};
+use tributary_wal::streams;
 
 use crate::support::{RunningStore, batch_of};
 
@@ -360,7 +360,7 @@ async fn rows_without_the_log_behind_them_are_refused() {
 mod real {
     use std::path::PathBuf;
 
-    use tributary_journal::disk::real::RealDisk;
+    use tributary_disk::real::RealDisk;
 
     use super::*;
 

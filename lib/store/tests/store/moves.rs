@@ -11,10 +11,8 @@ use bytes::Bytes;
 use futures::join;
 use tokio::task::yield_now;
 use tokio::time::advance;
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::{
-    self, ColumnFamilies, Disk, DiskError, ErrorKind, File, Files, Lock,
-};
+use tributary_disk::memory::MemoryDisk;
+use tributary_disk::{ColumnFamilies, Disk, DiskError, ErrorKind, File, Files, Lock};
 use tributary_proto::{Ack, ProducerMessage, ProposeError, Seq, ShardId};
 use tributary_runtime::DAY_MS;
 use tributary_store::export::ExportError;
@@ -169,22 +167,22 @@ impl Disk for Liar {
         &self,
         dir: &str,
         names: &'static [&'static str],
-    ) -> disk::Result<Arc<dyn ColumnFamilies>> {
+    ) -> tributary_disk::Result<Arc<dyn ColumnFamilies>> {
         self.disk.families(dir, names).await
     }
 }
 
 #[async_trait]
 impl Files for Liar {
-    async fn open(&self, path: &str) -> disk::Result<Arc<dyn File>> {
+    async fn open(&self, path: &str) -> tributary_disk::Result<Arc<dyn File>> {
         self.disk.open(path).await
     }
 
-    async fn read(&self, path: &str) -> disk::Result<Option<Bytes>> {
+    async fn read(&self, path: &str) -> tributary_disk::Result<Option<Bytes>> {
         self.disk.read(path).await
     }
 
-    async fn replace(&self, path: &str, bytes: Bytes) -> disk::Result<()> {
+    async fn replace(&self, path: &str, bytes: Bytes) -> tributary_disk::Result<()> {
         if path.ends_with(".place") && self.fails.load(Ordering::Relaxed) {
             return Err(failed(path));
         }
@@ -199,35 +197,35 @@ impl Files for Liar {
         Ok(())
     }
 
-    async fn list(&self, dir: &str) -> disk::Result<Vec<String>> {
+    async fn list(&self, dir: &str) -> tributary_disk::Result<Vec<String>> {
         self.disk.list(dir).await
     }
 
-    async fn create_dir(&self, dir: &str) -> disk::Result<()> {
+    async fn create_dir(&self, dir: &str) -> tributary_disk::Result<()> {
         self.disk.create_dir(dir).await
     }
 
-    async fn sync_dir(&self, dir: &str) -> disk::Result<()> {
+    async fn sync_dir(&self, dir: &str) -> tributary_disk::Result<()> {
         self.disk.sync_dir(dir).await
     }
 
-    async fn rename(&self, from: &str, to: &str) -> disk::Result<()> {
+    async fn rename(&self, from: &str, to: &str) -> tributary_disk::Result<()> {
         self.disk.rename(from, to).await
     }
 
-    async fn remove(&self, path: &str) -> disk::Result<()> {
+    async fn remove(&self, path: &str) -> tributary_disk::Result<()> {
         self.disk.remove(path).await
     }
 
-    async fn remove_dir(&self, dir: &str) -> disk::Result<()> {
+    async fn remove_dir(&self, dir: &str) -> tributary_disk::Result<()> {
         self.disk.remove_dir(dir).await
     }
 
-    async fn link(&self, from: &str, to: &str) -> disk::Result<()> {
+    async fn link(&self, from: &str, to: &str) -> tributary_disk::Result<()> {
         self.disk.link(from, to).await
     }
 
-    async fn lock(&self, path: &str) -> disk::Result<Box<dyn Lock>> {
+    async fn lock(&self, path: &str) -> tributary_disk::Result<Box<dyn Lock>> {
         self.disk.lock(path).await
     }
 }

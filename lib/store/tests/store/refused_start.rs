@@ -6,9 +6,9 @@
 use std::fs;
 use std::path::Path;
 
-use tributary_journal::disk::Files;
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::real::RealDisk;
+use tributary_disk::Files;
+use tributary_disk::memory::MemoryDisk;
+use tributary_disk::real::RealDisk;
 use tributary_raft::ReplicatedStore;
 use tributary_store::Options;
 

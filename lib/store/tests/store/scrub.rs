@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::{ErrorKind, Files};
+use tributary_disk::memory::MemoryDisk;
+use tributary_disk::{ErrorKind, Files};
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, GroupId, Layout, Tenant, WindowEnd};
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_runtime::Shutdown;

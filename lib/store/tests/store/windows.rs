@@ -8,8 +8,8 @@ use std::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use tributary_journal::disk::ErrorKind;
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::ErrorKind;
+use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Family, Group, GroupContent, GroupId, Layout, Naming, Tenant, WindowEnd,
 };

@@ -1,6 +1,6 @@
 //! No crash leaves rows that cannot be read after the restart.
 
-use tributary_journal::disk::DiskError;
+use tributary_disk::DiskError;
 use tributary_proto::ShardId;
 
 use crate::invariants::Violation;

@@ -7,16 +7,16 @@ use std::time::Duration;
 use anyhow::Context;
 use async_trait::async_trait;
 use bytes::Bytes;
+use tributary_disk::Files;
+use tributary_disk::memory::MemoryDisk;
 use tributary_edge::{
     BootIdentity, Edge, EdgeHandle, Options, Sample, SampleDelivery, TraceRequest,
 };
-use tributary_journal::disk::Files;
-use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::log::{self, Index, SegmentLog};
 use tributary_model::{Labels, Tenant};
 use tributary_proto::{Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::TokioClock;
+use tributary_wal::{Index, SegmentLog};
 
 use super::NOW_NS;
 
@@ -36,7 +36,7 @@ pub(super) fn records(requests: &[Vec<u8>]) -> anyhow::Result<Vec<Vec<u8>>> {
         }
         let payloads = read(&disk).await?;
         let small = MemoryDisk::new();
-        let options = log::Options { segment_bytes: 600 };
+        let options = tributary_wal::Options { segment_bytes: 600 };
         let (mut log, _) = SegmentLog::open(Arc::new(small.clone()), DIR, options).await?;
         for batch in payloads.chunks(3) {
             log.append(batch.to_vec()).await?;
@@ -76,7 +76,8 @@ async fn take(handle: &EdgeHandle, requests: &[Vec<u8>]) -> anyhow::Result<()> {
 }
 
 async fn read(disk: &MemoryDisk) -> anyhow::Result<Vec<Bytes>> {
-    let (log, _) = SegmentLog::open(Arc::new(disk.clone()), DIR, log::Options::default()).await?;
+    let (log, _) =
+        SegmentLog::open(Arc::new(disk.clone()), DIR, tributary_wal::Options::default()).await?;
     let mut reader = log.read_from(Index(0));
     let mut payloads = Vec::new();
     while let Some((_, payload)) = reader.next().await? {

@@ -2,8 +2,6 @@
 
 use prost::Message;
 use prost::encoding::{bytes, double, int64, uint32};
-use tributary_journal::encode_message;
-use tributary_journal::message::encode_bundle;
 use tributary_model::{
     BatchWriter, Delta, DeltaSet, Group, GroupContent, Layout, RequestSamplesBuilder, Tenant,
     WindowEnd,
@@ -12,6 +10,8 @@ use tributary_proto::link::{Hello, LinkRequest, Propose, ProposeBundle, RequestK
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
+use tributary_wal::encode_message;
+use tributary_wal::message::encode_bundle;
 
 use crate::remote_write::NOW_MS;
 

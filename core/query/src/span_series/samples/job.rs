@@ -6,7 +6,6 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::task::yield_now;
 use tracing::{Instrument, debug_span};
-use tributary_journal::disk;
 use tributary_model::{Labels, SeriesId};
 use tributary_store::{GroupSelector, View};
 
@@ -126,7 +125,7 @@ impl Job {
     }
 
     /// Whether the selector may match span metrics or OTLP deltas in a shard.
-    async fn has_deltas(&self, view: &View) -> disk::Result<bool> {
+    async fn has_deltas(&self, view: &View) -> tributary_disk::Result<bool> {
         let Selection { tenant, matchers, end, .. } = &self.selection;
         let reading = &self.request.reading;
         // Deltas may be evaluated as of an earlier time, at which they are complete.

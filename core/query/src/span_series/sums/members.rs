@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use futures::future::try_join_all;
-use tributary_journal::disk;
 use tributary_model::{Family, GroupId, Labels, METRIC_NAME, NativeHistogram};
 use tributary_runtime::DAY_MS;
 use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, TimeRange, View};
@@ -187,7 +186,7 @@ impl<'a> Search<'a> {
     }
 
     /// The groups of a shard that may match.
-    async fn groups(&self, view: &View) -> disk::Result<Vec<EncodedGroups>> {
+    async fn groups(&self, view: &View) -> tributary_disk::Result<Vec<EncodedGroups>> {
         let tenant = &self.request.aggregate.tenant;
         let naming = &self.request.reading.naming;
         let whole = self.periods.time_of(self.periods.all());
@@ -209,7 +208,7 @@ impl<'a> Search<'a> {
         Ok(found)
     }
 
-    async fn counters(&self, view: &View) -> disk::Result<Vec<(GroupId, Labels)>> {
+    async fn counters(&self, view: &View) -> tributary_disk::Result<Vec<(GroupId, Labels)>> {
         let TimeRange { from_ms, to_ms } = self.periods.time_of(self.periods.all());
         let matchers = self.requested.series_matchers();
         view.find_otlp_counters(&self.request.aggregate.tenant, &matchers, (from_ms, to_ms)).await

@@ -13,8 +13,8 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 pub(crate) use tasks::Tasks;
 use tokio::time::timeout;
-use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_model::{Encoding, Signal};
+use tributary_wal::injected_bugs::{self, InjectedBug};
 
 use crate::serving::body::{Body, Coding, DecodedBody};
 use crate::serving::export::AdmittedRequest;

@@ -5,9 +5,9 @@
 //! number of the entry.
 
 use bytes::Bytes;
-use tributary_journal::message::inflated_bytes;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_proto::{Ack, ProposeError};
+use tributary_wal::message::inflated_bytes;
 
 use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
 use crate::log_position::Leader;

@@ -2,9 +2,9 @@
 //! of [`message`], and the other commands use the kinds that it leaves free.
 
 use bytes::Bytes;
-use tributary_journal::message::{self, RECORD_V1};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_proto::EdgeId;
+use tributary_wal::message::{self, RECORD_V1};
 
 use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteCommand;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use tributary_journal::disk::Snapshot;
+use tributary_disk::Snapshot;
 use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
 use tributary_proto::ProducerId;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_disk::{DiskError, ErrorKind};
 
 /// Shared by the shard's task, its writer and the views of queries.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tributary_journal::disk::{self, ColumnFamilyId, DiskError, ErrorKind, KeyValue, Snapshot};
+use tributary_disk::{ColumnFamilyId, DiskError, ErrorKind, KeyValue, Snapshot};
 use tributary_model::codec::hex;
 
 use crate::family::{self, Damaged, after_prefix};
@@ -47,7 +47,7 @@ impl EntryReader<'_> {
         slices: &[Slice<'_>],
         ids: &[u128],
         counts: &mut ReadCounts,
-    ) -> disk::Result<Vec<FoundEntry>> {
+    ) -> tributary_disk::Result<Vec<FoundEntry>> {
         let mut wanted = Vec::from_iter(ids.iter().copied().zip(0..));
         wanted.sort_unstable();
         let sorted_ids = Arc::from_iter(wanted.iter().map(|(id, _)| *id));
@@ -92,7 +92,7 @@ impl EntryReader<'_> {
         self,
         slices: &[Slice<'_>],
         ids: &[u128],
-    ) -> disk::Result<Vec<bool>> {
+    ) -> tributary_disk::Result<Vec<bool>> {
         let mut is_found = vec![false; ids.len()];
         for (first, ids, slices) in Vec::from_iter(EntryReader::pages(slices, ids)) {
             for entry in self.find(slices, ids, &mut ReadCounts::default()).await? {
@@ -108,7 +108,7 @@ impl EntryReader<'_> {
         slices: &[Slice<'_>],
         first_id: u128,
         chunks: usize,
-    ) -> disk::Result<EntryPage> {
+    ) -> tributary_disk::Result<EntryPage> {
         let mut entries = Vec::new();
         let mut last_id = u128::MAX;
         for (at, slice) in slices.iter().enumerate() {

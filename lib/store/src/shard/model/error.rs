@@ -3,8 +3,8 @@
 use std::any::Any;
 
 use thiserror::Error;
-use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_journal::log::streams::StreamError;
+use tributary_disk::{DiskError, ErrorKind};
+use tributary_wal::streams::StreamError;
 
 use crate::family::Damaged;
 use crate::log_position::EntryId;

@@ -1,6 +1,6 @@
 //! The pages in which a shard is checked for damage.
 
-use tributary_journal::disk::ColumnFamilyId;
+use tributary_disk::ColumnFamilyId;
 
 use crate::family;
 

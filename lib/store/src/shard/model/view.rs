@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use tributary_journal::disk::{
-    self, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Snapshot,
-};
+use tributary_disk::{ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Snapshot};
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::link::EdgeProducers;
 use tributary_proto::{EdgeId, ProducerMessage, Seq, ShardId};
@@ -101,7 +99,7 @@ impl View {
         self.budget = Some(budget);
     }
 
-    pub(crate) fn charge(&self, bytes: usize) -> disk::Result<()> {
+    pub(crate) fn charge(&self, bytes: usize) -> tributary_disk::Result<()> {
         let charged = self.budget.as_ref().map_or(Ok(()), |budget| budget(bytes));
         charged
             .map_err(|reason| DiskError::new(ErrorKind::OverBudget, &*self.dir, "reading", reason))
@@ -124,7 +122,7 @@ impl View {
         &self,
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
-    ) -> disk::Result<Vec<Vec<KeyValue>>> {
+    ) -> tributary_disk::Result<Vec<Vec<KeyValue>>> {
         if ranges.is_empty() {
             return Ok(Vec::new());
         }
@@ -147,7 +145,7 @@ impl View {
         &self,
         slices: &[Slice<'_>],
         ids: &[u128],
-    ) -> disk::Result<Vec<FoundEntry>> {
+    ) -> tributary_disk::Result<Vec<FoundEntry>> {
         let mut counts = ReadCounts::default();
         let found = self.entry_reader().find(slices, ids, &mut counts).await;
         self.count(counts);

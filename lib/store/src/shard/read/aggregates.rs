@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_journal::disk;
 use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant};
 
 use super::find::{PARTS_PER_READ, Wanted, required_value};
@@ -27,7 +26,7 @@ impl View {
         matchers: &[&Matcher],
         naming: &Naming,
         range: (i64, i64),
-    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
+    ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         self.decode(&self.find_encoded_aggregates(tenant, family, matchers, naming, range).await?)
     }
 
@@ -39,7 +38,7 @@ impl View {
         matchers: &[&Matcher],
         naming: &Naming,
         range: (i64, i64),
-    ) -> disk::Result<EncodedGroups> {
+    ) -> tributary_disk::Result<EncodedGroups> {
         let of_family =
             Matcher::new(METRIC_NAME, MatchOp::Equal, family.key()).expect("it is no pattern");
         let matchers = Vec::from_iter(matchers.iter().copied().chain([&of_family]));
@@ -57,7 +56,7 @@ impl View {
         &self,
         tenant: &Tenant,
         range: (i64, i64),
-    ) -> disk::Result<BTreeSet<String>> {
+    ) -> tributary_disk::Result<BTreeSet<String>> {
         let Some(days) = self.retained_days(tenant, SeriesKind::Groups, range) else {
             return Ok(BTreeSet::new());
         };
@@ -105,7 +104,7 @@ impl View {
         matchers: &[Matcher],
         naming: &Naming,
         range: (i64, i64),
-    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
+    ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         let selector = MetricSelector::new(matchers, naming);
         let narrows = |matcher: &&Matcher| matcher.name() != METRIC_NAME && !matcher.matches_all();
         let of_labels = Vec::from_iter(matchers.iter().filter(narrows));

@@ -2,7 +2,6 @@
 //! index of the last day with data, and from the index entries in the head.
 
 use bytes::Bytes;
-use tributary_journal::disk;
 use tributary_model::Tenant;
 use tributary_runtime::off_runtime;
 
@@ -43,7 +42,11 @@ pub struct FieldValues {
 
 impl View {
     /// Returns the statistics of a tenant, with the `most` most frequent values of each field.
-    pub async fn cardinality(&self, tenant: &Tenant, most: usize) -> disk::Result<Cardinality> {
+    pub async fn cardinality(
+        &self,
+        tenant: &Tenant,
+        most: usize,
+    ) -> tributary_disk::Result<Cardinality> {
         Ok(Cardinality {
             groups: self.statistics(tenant, SeriesKind::Groups, most).await?,
             series: self.statistics(tenant, SeriesKind::Series, most).await?,
@@ -55,7 +58,7 @@ impl View {
         tenant: &Tenant,
         of: SeriesKind,
         most: usize,
-    ) -> disk::Result<Members> {
+    ) -> tributary_disk::Result<Members> {
         let mut pending = off_runtime(|| pending_by_day(tenant, &self.head));
         pending.retain(|(kind, _), _| *kind == of);
         let written = self.catalogue.runs(tenant, Content::Index(of)).last().map(Run::day);

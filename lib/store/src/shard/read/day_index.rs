@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use tributary_journal::disk;
 use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
 use tributary_runtime::off_runtime_if_large;
@@ -26,7 +25,7 @@ impl View {
         tenant: &Tenant,
         day_ms: i64,
         visit: Visitor<'_>,
-    ) -> disk::Result<()> {
+    ) -> tributary_disk::Result<()> {
         self.visit_day(tenant, SeriesKind::Groups, Day::of(day_ms), visit).await
     }
 
@@ -36,7 +35,7 @@ impl View {
         tenant: &Tenant,
         day_ms: i64,
         visit: Visitor<'_>,
-    ) -> disk::Result<()> {
+    ) -> tributary_disk::Result<()> {
         self.visit_day(tenant, SeriesKind::Series, Day::of(day_ms), visit).await
     }
 
@@ -47,7 +46,7 @@ impl View {
         kind: SeriesKind,
         day: Day,
         visit: Visitor<'_>,
-    ) -> disk::Result<()> {
+    ) -> tributary_disk::Result<()> {
         let mut seen = HashSet::new();
         let mut visit_once =
             |id: u128, encoded: &[u8]| if seen.insert(id as u64) { visit(encoded) } else { Ok(()) };

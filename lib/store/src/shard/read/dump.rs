@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_journal::disk;
 use tributary_model::codec::Writer;
 use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SeriesContent, SeriesId, Tenant,
@@ -26,7 +25,7 @@ const ALL_TIME: (i64, i64) = (i64::MIN, i64::MAX);
 impl View {
     /// Returns all deltas and samples at the resolution in which they are retained, without the
     /// state of producers. The whole result is held in memory.
-    pub async fn content(&self) -> disk::Result<DeltaSet> {
+    pub async fn content(&self) -> tributary_disk::Result<DeltaSet> {
         let mut content = DeltaSet::default();
         for tenant in self.tenants() {
             self.dump_groups(&tenant, &mut content).await?;
@@ -36,7 +35,10 @@ impl View {
     }
 
     /// Returns all groups of a tenant that have data on a retained day.
-    pub async fn groups(&self, tenant: &Tenant) -> disk::Result<BTreeMap<GroupId, Group>> {
+    pub async fn groups(
+        &self,
+        tenant: &Tenant,
+    ) -> tributary_disk::Result<BTreeMap<GroupId, Group>> {
         let mut families = Vec::from(Family::BUILT_IN);
         families.extend([Family::Sum(String::new()), Family::Otlp]);
         let aggregates = Vec::from_iter(families.iter().filter_map(Family::aggregate));
@@ -54,11 +56,18 @@ impl View {
     }
 
     /// The same for its stored series.
-    pub async fn series(&self, tenant: &Tenant) -> disk::Result<BTreeMap<SeriesId, Labels>> {
+    pub async fn series(
+        &self,
+        tenant: &Tenant,
+    ) -> tributary_disk::Result<BTreeMap<SeriesId, Labels>> {
         self.find_series(tenant, &[], ALL_TIME.0, ALL_TIME.1).await
     }
 
-    async fn dump_groups(&self, tenant: &Tenant, content: &mut DeltaSet) -> disk::Result<()> {
+    async fn dump_groups(
+        &self,
+        tenant: &Tenant,
+        content: &mut DeltaSet,
+    ) -> tributary_disk::Result<()> {
         let (ids, groups): (Vec<_>, Vec<_>) = self.groups(tenant).await?.into_iter().unzip();
         let request = WindowRequest {
             range: TimeRange::ALL,
@@ -73,13 +82,13 @@ impl View {
     }
 
     /// A digest of the deltas and samples alone: equal for all shards that received the same data.
-    pub async fn content_digest(&self) -> disk::Result<Digest> {
+    pub async fn content_digest(&self) -> tributary_disk::Result<Digest> {
         Ok(Digest(self.content().await?.digest()))
     }
 
     /// A digest of the content and of the replicated state, such as producers, retention cutoffs
     /// and deletes: equal for replicas that applied the same entries.
-    pub async fn replica_digest(&self) -> disk::Result<Digest> {
+    pub async fn replica_digest(&self) -> tributary_disk::Result<Digest> {
         let content = self.content().await?;
         let mut bytes = content.encode();
         for (tenant, of_tenant) in &content.tenants {
@@ -113,7 +122,11 @@ impl View {
         Ok(Digest(xxh3_128(&bytes)))
     }
 
-    async fn dump_samples(&self, tenant: &Tenant, content: &mut DeltaSet) -> disk::Result<()> {
+    async fn dump_samples(
+        &self,
+        tenant: &Tenant,
+        content: &mut DeltaSet,
+    ) -> tributary_disk::Result<()> {
         let series = self.series(tenant).await?;
         let ids: Vec<_> = series.keys().copied().collect();
         let histories = self.samples(tenant, &ids, i64::MIN, i64::MAX).await?;

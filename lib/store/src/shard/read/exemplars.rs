@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use tributary_journal::disk;
 use tributary_model::codec::Reader;
 use tributary_model::{Exemplars, GroupId, Tenant};
 
@@ -22,7 +21,7 @@ impl View {
         groups: &[GroupId],
         from_ms: i64,
         to_ms: i64,
-    ) -> disk::Result<Vec<Exemplars>> {
+    ) -> tributary_disk::Result<Vec<Exemplars>> {
         let mut histories = vec![Exemplars::default(); groups.len()];
         let from_ms = from_ms.max(self.cutoffs(tenant).exemplars_ms);
         if from_ms >= to_ms {

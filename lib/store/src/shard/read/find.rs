@@ -11,7 +11,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tributary_journal::disk;
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
@@ -85,7 +84,7 @@ impl View {
         tenant: &Tenant,
         selector: &GroupSelector<'_>,
         range: (i64, i64),
-    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
+    ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         self.decode(&self.find_encoded_groups(tenant, selector, range).await?)
     }
 
@@ -95,7 +94,7 @@ impl View {
         tenant: &Tenant,
         selector: &GroupSelector<'_>,
         range: (i64, i64),
-    ) -> disk::Result<EncodedGroups> {
+    ) -> tributary_disk::Result<EncodedGroups> {
         let Some(matchers) = selector.index_matchers() else { return Ok(EncodedGroups::default()) };
         let GroupSelector { naming, metrics, families, .. } = selector;
         let service = required_value(&matchers, &naming.service);
@@ -107,7 +106,7 @@ impl View {
     pub(super) fn decode(
         &self,
         groups: &EncodedGroups,
-    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
+    ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         groups.decode().map_err(|damage| self.damaged(family::RECENT, &[], damage.into()))
     }
 
@@ -120,7 +119,7 @@ impl View {
         matchers: &[&Matcher],
         naming: &Naming,
         range: (i64, i64),
-    ) -> disk::Result<EncodedGroups> {
+    ) -> tributary_disk::Result<EncodedGroups> {
         let mut groups = EncodedGroups::default();
         if !self.may_have_services(tenant, matchers.iter().copied(), naming) {
             return Ok(groups);
@@ -154,7 +153,7 @@ impl View {
         tenant: &Tenant,
         matchers: &[&Matcher],
         range: (i64, i64),
-    ) -> disk::Result<Vec<(GroupId, Labels)>> {
+    ) -> tributary_disk::Result<Vec<(GroupId, Labels)>> {
         // No other group has this label.
         let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
         let name = metric_name(matchers);
@@ -199,7 +198,7 @@ impl View {
         matchers: &[&Matcher],
         from_ms: i64,
         to_ms: i64,
-    ) -> disk::Result<BTreeMap<SeriesId, Labels>> {
+    ) -> tributary_disk::Result<BTreeMap<SeriesId, Labels>> {
         let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
         let wanted = Wanted { kind: SeriesKind::Series, families: &[], service: None };
         let mut series = Vec::new();
@@ -221,7 +220,7 @@ impl View {
     pub(crate) async fn find_delete_candidates(
         &self,
         deletion: &DeleteRequest,
-    ) -> disk::Result<DeleteCandidates> {
+    ) -> tributary_disk::Result<DeleteCandidates> {
         let found = self.matching(deletion).await?;
         let last_checkpoint = self.catalogue.last_part_of(&deletion.tenant);
         Ok(DeleteCandidates { found, dir: self.dir.clone(), last_checkpoint })
@@ -234,7 +233,7 @@ impl View {
         &self,
         deletion: &DeleteRequest,
         candidates: Option<DeleteCandidates>,
-    ) -> disk::Result<DeleteCommand> {
+    ) -> tributary_disk::Result<DeleteCommand> {
         // If the shard's data was replaced in the meantime, the earlier result is useless.
         let Some(candidates) = candidates.filter(|candidates| candidates.dir == self.dir) else {
             return self.matching(deletion).await;
@@ -252,7 +251,7 @@ impl View {
     fn matching<'a>(
         &'a self,
         deletion: &'a DeleteRequest,
-    ) -> BoxFuture<'a, disk::Result<DeleteCommand>> {
+    ) -> BoxFuture<'a, tributary_disk::Result<DeleteCommand>> {
         Box::pin(async move {
             let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
             let TimeRange { from_ms, to_ms } = *range;
@@ -311,7 +310,7 @@ impl View {
         (matchers, main_label): (&[&Matcher], &str),
         (carries, mut take): (impl Fn(&Matcher, &str) -> bool + Send + Sync, impl Take),
         range: (i64, i64),
-    ) -> disk::Result<Vec<Sighting>> {
+    ) -> tributary_disk::Result<Vec<Sighting>> {
         let Some(days) = self.retained_days(tenant, wanted.kind, range) else {
             return Ok(Vec::new());
         };
@@ -360,7 +359,7 @@ impl View {
         parts: &[&'a Run],
         (matchers, main_label): (&[&Matcher], &str),
         carries: &(impl Fn(&Matcher, &str) -> bool + Send + Sync),
-    ) -> disk::Result<Vec<(&'a Run, MatchedOrdinals)>> {
+    ) -> tributary_disk::Result<Vec<(&'a Run, MatchedOrdinals)>> {
         let (Some(main), 2..) = (equal_matcher(matchers, main_label), matchers.len()) else {
             return self.search_index(parts, matchers, carries).await;
         };
@@ -379,7 +378,7 @@ impl View {
         (wanted, matchers): (Wanted<'_>, &[&Matcher]),
         days: &RangeInclusive<Day>,
         take: &mut impl Take,
-    ) -> disk::Result<Vec<Sighting>> {
+    ) -> tributary_disk::Result<Vec<Sighting>> {
         let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
         let ids = |family| GroupId::range_of(tenant, family, wanted.service);
         let id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
@@ -412,7 +411,7 @@ impl View {
         parts: &[&'a Run],
         matchers: &[&Matcher],
         carries: &(impl Fn(&Matcher, &str) -> bool + Send + Sync),
-    ) -> disk::Result<Vec<(&'a Run, MatchedOrdinals)>> {
+    ) -> tributary_disk::Result<Vec<(&'a Run, MatchedOrdinals)>> {
         if parts.is_empty() {
             return Ok(Vec::new());
         }

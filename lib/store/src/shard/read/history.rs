@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_journal::disk::{self, DiskError, ErrorKind};
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_model::{Delta, GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
 use super::delta_columns::DeltaColumns;
@@ -62,7 +62,7 @@ impl View {
         groups: &[GroupId],
         (from_ms, to_ms): (i64, i64),
         projection: &Projection,
-    ) -> disk::Result<Vec<GroupHistory>> {
+    ) -> tributary_disk::Result<Vec<GroupHistory>> {
         let request = WindowRequest {
             range: TimeRange { from_ms, to_ms },
             sums: projection.sums,

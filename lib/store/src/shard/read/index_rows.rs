@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tributary_journal::disk::{self, DiskError};
+use tributary_disk::DiskError;
 use tributary_model::codec::Reader;
 use tributary_model::{GroupId, SeriesId};
 
@@ -21,7 +21,10 @@ type Decode = fn(u32, &[u8]) -> Result<CachedRow, Damaged>;
 
 impl View {
     /// Returns the directory of each part.
-    pub(super) async fn directories(&self, parts: &[&Run]) -> disk::Result<Vec<Arc<Directory>>> {
+    pub(super) async fn directories(
+        &self,
+        parts: &[&Run],
+    ) -> tributary_disk::Result<Vec<Arc<Directory>>> {
         let rows = Vec::from_iter(parts.iter().map(|part| (*part, 0)));
         let decode: Decode = |_, row| Ok(CachedRow::Directory(Directory::decode(row)?.into()));
         let directory = |row| if let CachedRow::Directory(it) = row { Some(it) } else { None };
@@ -29,7 +32,10 @@ impl View {
     }
 
     /// Returns term rows of parts by their numbers.
-    pub(super) async fn term_rows(&self, rows: &[(&Run, u32)]) -> disk::Result<Vec<Arc<TermRow>>> {
+    pub(super) async fn term_rows(
+        &self,
+        rows: &[(&Run, u32)],
+    ) -> tributary_disk::Result<Vec<Arc<TermRow>>> {
         let decode: Decode =
             |number, row| Ok(CachedRow::Terms(TermRow::decode(number, row)?.into()));
         let terms = |row| if let CachedRow::Terms(it) = row { Some(it) } else { None };
@@ -41,8 +47,8 @@ impl View {
         &self,
         part: &Run,
         found: &MatchedOrdinals,
-        mut take: impl FnMut(Member) -> disk::Result<()>,
-    ) -> disk::Result<()> {
+        mut take: impl FnMut(Member) -> tributary_disk::Result<()>,
+    ) -> tributary_disk::Result<()> {
         let decode: Decode =
             |number, row| Ok(CachedRow::Members(MemberRow::decode(number, row)?.into()));
         let members = |row| if let CachedRow::Members(it) = row { Some(it) } else { None };
@@ -64,7 +70,7 @@ impl View {
         &self,
         part: &Run,
         member: &Member,
-    ) -> disk::Result<(Definition, usize)> {
+    ) -> tributary_disk::Result<(Definition, usize)> {
         let series_ref = match part.content {
             Content::Index(SeriesKind::Series) => SeriesRef::Series(SeriesId(member.id)),
             _ => SeriesRef::Group(GroupId(member.id)),
@@ -86,7 +92,7 @@ impl View {
         rows: &[(&Run, u32)],
         decode: Decode,
         expected: fn(CachedRow) -> Option<T>,
-    ) -> disk::Result<Vec<T>> {
+    ) -> tributary_disk::Result<Vec<T>> {
         let key = |&(part, row): &(&Run, u32)| CacheKey::Row { run: part.number, row };
         let mut entries = self.index_cache.get(rows.iter().map(key));
         for family in [family::ARCHIVE, family::RECENT] {

@@ -1,6 +1,5 @@
 //! Finds out which groups have data, whenever they had it.
 
-use tributary_journal::disk;
 use tributary_model::{GroupId, Tenant};
 
 use crate::definition::SeriesRef;
@@ -12,7 +11,11 @@ const EXPIRY_PAGE_CHUNKS: usize = 8;
 
 impl View {
     /// Returns for each group whether it has deltas, which may have expired or been deleted.
-    pub async fn have_deltas(&self, tenant: &Tenant, ids: &[GroupId]) -> disk::Result<Vec<bool>> {
+    pub async fn have_deltas(
+        &self,
+        tenant: &Tenant,
+        ids: &[GroupId],
+    ) -> tributary_disk::Result<Vec<bool>> {
         self.have_data(tenant, ids, |run| matches!(run.content, Content::Deltas { .. })).await
     }
 
@@ -21,7 +24,7 @@ impl View {
         &self,
         tenant: &Tenant,
         ids: &[GroupId],
-    ) -> disk::Result<Vec<GroupId>> {
+    ) -> tributary_disk::Result<Vec<GroupId>> {
         let cutoffs = self.cutoffs(tenant);
         let month_ms = cutoffs.month_ms();
         let is_retained = |run: &Run| match run.content {
@@ -39,7 +42,7 @@ impl View {
         &self,
         tenant: &Tenant,
         first_id: u128,
-    ) -> disk::Result<(Vec<GroupId>, Option<u128>)> {
+    ) -> tributary_disk::Result<(Vec<GroupId>, Option<u128>)> {
         let month_ms = self.cutoffs(tenant).month_ms();
         let is_expired =
             |run: &&Run| matches!(run.content, Content::Deltas { .. }) && run.start_ms < month_ms;
@@ -64,7 +67,7 @@ impl View {
         tenant: &Tenant,
         groups: &[GroupId],
         is_wanted: impl Fn(&Run) -> bool,
-    ) -> disk::Result<Vec<bool>> {
+    ) -> tributary_disk::Result<Vec<bool>> {
         let runs = self.catalogue.of_tenant(tenant).flatten().filter(|run| is_wanted(run));
         let slices = Vec::from_iter(runs.flat_map(Slice::coarsest));
         let ids = Vec::from_iter(groups.iter().map(|id| id.0));

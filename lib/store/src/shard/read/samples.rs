@@ -3,7 +3,6 @@
 use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
-use tributary_journal::disk;
 use tributary_model::codec::DecodeError;
 use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
 
@@ -29,7 +28,7 @@ impl View {
         series: &[SeriesId],
         from_ms: i64,
         to_ms: i64,
-    ) -> disk::Result<Vec<Vec<Point>>> {
+    ) -> tributary_disk::Result<Vec<Vec<Point>>> {
         let mut histories = vec![Vec::new(); series.len()];
         let tombstones = series.iter().map(|id| self.deletes.of(tenant, SeriesRef::Series(*id)));
         let tombstones: Vec<_> = tombstones.collect();
@@ -96,7 +95,7 @@ impl View {
         part: Part<'_>,
         times: &RangeInclusive<i64>,
         points: &mut Vec<Point>,
-    ) -> disk::Result<Result<(), DecodeError>> {
+    ) -> tributary_disk::Result<Result<(), DecodeError>> {
         let mut charged = Ok(());
         let decoded = part.decode_into(times, points, |bytes| {
             charged = self.charge(bytes);

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
-use tributary_journal::disk;
 use tributary_model::Tenant;
 
 use crate::family::{self, DAY, DAY_MS, HOUR, Tier};
@@ -34,20 +33,22 @@ impl AddAssign for DayBytes {
 
 impl View {
     /// The approximate size of a tenant's runs, in bytes.
-    pub async fn bytes(&self, tenant: &Tenant) -> disk::Result<u64> {
+    pub async fn bytes(&self, tenant: &Tenant) -> tributary_disk::Result<u64> {
         let bytes: u64 = self.catalogue.of_tenant(tenant).flatten().map(Run::bytes).sum();
         Ok((bytes as f64 * self.compression().await?) as u64)
     }
 
     /// The approximate size of the runs of all tenants and of the head, in bytes.
-    pub async fn total_bytes(&self) -> disk::Result<u64> {
+    pub async fn total_bytes(&self) -> tributary_disk::Result<u64> {
         let bytes: u64 = self.catalogue.all().flat_map(|(_, runs)| runs).map(Run::bytes).sum();
         Ok((bytes as f64 * self.compression().await?) as u64 + self.head.bytes() as u64)
     }
 
     /// The approximate bytes on disk of each tenant's days, by the days since 1970. The bytes
     /// of a month's run are divided evenly among its days.
-    pub async fn daily_bytes(&self) -> disk::Result<BTreeMap<Tenant, BTreeMap<i64, DayBytes>>> {
+    pub async fn daily_bytes(
+        &self,
+    ) -> tributary_disk::Result<BTreeMap<Tenant, BTreeMap<i64, DayBytes>>> {
         let compression = self.compression().await?;
         let tenants = self.catalogue.tenants();
         Ok(tenants
@@ -68,7 +69,7 @@ impl View {
     }
 
     /// The share of their bytes that runs take once RocksDB has compressed them.
-    async fn compression(&self) -> disk::Result<f64> {
+    async fn compression(&self) -> tributary_disk::Result<f64> {
         let runs = self.catalogue.all().flat_map(|(_, runs)| runs);
         let archived: u64 = runs.filter(|run| run.rows().is_archived).map(Run::bytes).sum();
         let on_disk = self.snapshot.bytes(family::ARCHIVE, (Vec::new(), vec![0xff])).await?;

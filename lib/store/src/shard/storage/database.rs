@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tributary_journal::disk::{
-    self, Batch, ColumnFamilies, ColumnFamilyId, DeletedRange, Disk, DiskError, ErrorKind,
-    KeyRange, KeyValue, Snapshot,
+use tributary_disk::{
+    Batch, ColumnFamilies, ColumnFamilyId, DeletedRange, Disk, DiskError, ErrorKind, KeyRange,
+    KeyValue, Snapshot,
 };
 
 use crate::family;
@@ -40,7 +40,7 @@ pub(crate) struct Database {
 const MAX_FULL_ERRORS: u32 = 3;
 
 impl Database {
-    pub(crate) async fn open(disk: Arc<dyn Disk>, dir: Arc<str>) -> disk::Result<Self> {
+    pub(crate) async fn open(disk: Arc<dyn Disk>, dir: Arc<str>) -> tributary_disk::Result<Self> {
         let families = disk.families(&dir, family::NAMES).await?;
         let has_failed = families.is_read_only();
         let families = Some(families);
@@ -57,12 +57,12 @@ impl Database {
         self.has_failed
     }
 
-    pub(crate) async fn write(&mut self, batch: Batch) -> disk::Result<()> {
+    pub(crate) async fn write(&mut self, batch: Batch) -> tributary_disk::Result<()> {
         let written = self.families()?.write(batch).await;
         self.record(written)
     }
 
-    pub(crate) async fn flush(&mut self) -> disk::Result<()> {
+    pub(crate) async fn flush(&mut self) -> tributary_disk::Result<()> {
         let flushed = self.families()?.flush().await;
         self.record(flushed)?;
         self.full_errors = 0;
@@ -70,17 +70,17 @@ impl Database {
     }
 
     /// Frees the disk space of a deleted range. Nothing depends on the result.
-    pub(crate) async fn reclaim(&self, deleted: DeletedRange) -> disk::Result<bool> {
+    pub(crate) async fn reclaim(&self, deleted: DeletedRange) -> tributary_disk::Result<bool> {
         self.families()?.reclaim(deleted).await
     }
 
-    pub(crate) async fn close_idle_files(&self) -> disk::Result<()> {
+    pub(crate) async fn close_idle_files(&self) -> tributary_disk::Result<()> {
         self.families()?.close_idle_files().await
     }
 
     /// Writes the database into the new folder `dir`. It is flushed first, so this can fail as a
     /// flush does.
-    pub(crate) async fn export(&mut self, dir: &str) -> disk::Result<()> {
+    pub(crate) async fn export(&mut self, dir: &str) -> tributary_disk::Result<()> {
         let exported = self.families()?.export(dir).await;
         self.record(exported)
     }
@@ -97,7 +97,7 @@ impl Database {
 
     /// Closes the database to new queries. On an error the disk does not work yet, and the database
     /// stays open.
-    pub(crate) async fn close(&mut self) -> disk::Result<()> {
+    pub(crate) async fn close(&mut self) -> tributary_disk::Result<()> {
         if self.is_closed() {
             return Ok(());
         }
@@ -113,14 +113,14 @@ impl Database {
     }
 
     /// Opens the database again. Fails while a query still uses the old one.
-    pub(crate) async fn reopen(&mut self) -> disk::Result<()> {
+    pub(crate) async fn reopen(&mut self) -> tributary_disk::Result<()> {
         self.families = Some(self.disk.families(&self.dir, family::NAMES).await?);
         Ok(())
     }
 
     /// Allows writes again, after the caller has checked the reopened database. Fails if the disk
     /// was still too full.
-    pub(crate) fn allow_writes(&mut self) -> disk::Result<()> {
+    pub(crate) fn allow_writes(&mut self) -> tributary_disk::Result<()> {
         if self.families()?.is_read_only() {
             let reason = "the database is read-only until the disk has space";
             return Err(DiskError::new(ErrorKind::Full, &*self.dir, "open again", reason));
@@ -130,7 +130,7 @@ impl Database {
         Ok(())
     }
 
-    fn families(&self) -> disk::Result<&dyn ColumnFamilies> {
+    fn families(&self) -> tributary_disk::Result<&dyn ColumnFamilies> {
         self.families.as_deref().ok_or_else(|| {
             let reason =
                 "it is closed after a disk error until running queries have ended: ask again";
@@ -138,7 +138,7 @@ impl Database {
         })
     }
 
-    fn record(&mut self, done: disk::Result<()>) -> disk::Result<()> {
+    fn record(&mut self, done: tributary_disk::Result<()>) -> tributary_disk::Result<()> {
         match done.as_ref().map_err(|error| error.kind) {
             Ok(()) => {}
             Err(ErrorKind::Full) => self.full_errors += 1,
@@ -154,11 +154,20 @@ struct ClosedSnapshot(DiskError);
 
 #[async_trait]
 impl Snapshot for ClosedSnapshot {
-    async fn scan(&self, _: ColumnFamilyId, _: Vec<KeyRange>) -> disk::Result<Vec<Vec<KeyValue>>> {
+    async fn scan(
+        &self,
+        _: ColumnFamilyId,
+        _: Vec<KeyRange>,
+    ) -> tributary_disk::Result<Vec<Vec<KeyValue>>> {
         Err(self.0.clone())
     }
 
-    async fn page(&self, _: ColumnFamilyId, _: KeyRange, _: usize) -> disk::Result<Vec<KeyValue>> {
+    async fn page(
+        &self,
+        _: ColumnFamilyId,
+        _: KeyRange,
+        _: usize,
+    ) -> tributary_disk::Result<Vec<KeyValue>> {
         Err(self.0.clone())
     }
 
@@ -167,7 +176,7 @@ impl Snapshot for ClosedSnapshot {
         _: ColumnFamilyId,
         _: Vec<Vec<u8>>,
         _: Arc<[u128]>,
-    ) -> disk::Result<Vec<Vec<KeyValue>>> {
+    ) -> tributary_disk::Result<Vec<Vec<KeyValue>>> {
         Err(self.0.clone())
     }
 }
@@ -184,7 +193,7 @@ impl Snapshot for ReportingSnapshot {
         &self,
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
-    ) -> disk::Result<Vec<Vec<KeyValue>>> {
+    ) -> tributary_disk::Result<Vec<Vec<KeyValue>>> {
         self.snapshot.scan(family, ranges).await.map_err(|error| self.damage.note(error))
     }
 
@@ -193,7 +202,7 @@ impl Snapshot for ReportingSnapshot {
         family: ColumnFamilyId,
         range: KeyRange,
         limit: usize,
-    ) -> disk::Result<Vec<KeyValue>> {
+    ) -> tributary_disk::Result<Vec<KeyValue>> {
         self.snapshot.page(family, range, limit).await.map_err(|error| self.damage.note(error))
     }
 
@@ -202,12 +211,12 @@ impl Snapshot for ReportingSnapshot {
         family: ColumnFamilyId,
         prefixes: Vec<Vec<u8>>,
         numbers: Arc<[u128]>,
-    ) -> disk::Result<Vec<Vec<KeyValue>>> {
+    ) -> tributary_disk::Result<Vec<Vec<KeyValue>>> {
         let rows = self.snapshot.covering(family, prefixes, numbers).await;
         rows.map_err(|error| self.damage.note(error))
     }
 
-    async fn bytes(&self, family: ColumnFamilyId, range: KeyRange) -> disk::Result<u64> {
+    async fn bytes(&self, family: ColumnFamilyId, range: KeyRange) -> tributary_disk::Result<u64> {
         self.snapshot.bytes(family, range).await.map_err(|error| self.damage.note(error))
     }
 }

@@ -5,8 +5,6 @@
 
 use std::sync::Arc;
 
-use tributary_journal::disk;
-
 use crate::family;
 use crate::family::CutoffsByTenant;
 use crate::family::commit::{CheckpointRow, StateRow};
@@ -41,7 +39,7 @@ pub(crate) async fn load(
     metrics: Arc<StoreMetrics>,
     dir: Arc<str>,
     memory: Option<&View>,
-) -> disk::Result<LoadedShard> {
+) -> tributary_disk::Result<LoadedShard> {
     let snapshot = database.snapshot();
     let mut written = CheckpointRow::default();
     let mut catalogue = Catalogue::default();

@@ -14,9 +14,9 @@
 //! deleted, at the next start at the latest.
 
 use tracing::warn;
-use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
-use tributary_journal::log::streams::{StreamId, StreamsHandle};
+use tributary_disk::{Disk, DiskError, ErrorKind};
 use tributary_proto::ShardId;
+use tributary_wal::streams::{StreamId, StreamsHandle};
 
 use crate::number::{self, Found};
 
@@ -37,7 +37,7 @@ impl Place {
 
     /// Finds the shard's current data. If the file that states the number is missing or damaged,
     /// the only folder of the shard is used.
-    pub(crate) async fn find(disk: &dyn Disk, shard: ShardId) -> disk::Result<Self> {
+    pub(crate) async fn find(disk: &dyn Disk, shard: ShardId) -> tributary_disk::Result<Self> {
         let first = Place::first(shard);
         let path = first.current_file();
         let found = number::read(disk, &path).await?;
@@ -63,12 +63,12 @@ impl Place {
 
     /// Makes this the shard's current data, also after a restart. After an error it may or may not
     /// be.
-    pub(crate) async fn make_current(self, disk: &dyn Disk) -> disk::Result<()> {
+    pub(crate) async fn make_current(self, disk: &dyn Disk) -> tributary_disk::Result<()> {
         number::write(disk, &self.current_file(), self.number).await
     }
 
     /// The folders of all shards.
-    pub(crate) async fn all(disk: &dyn Disk) -> disk::Result<Vec<Place>> {
+    pub(crate) async fn all(disk: &dyn Disk) -> tributary_disk::Result<Vec<Place>> {
         let names = disk.list(DIR).await?;
         Ok(names.iter().filter_map(|name| Place::parse(name)).collect())
     }
@@ -93,13 +93,13 @@ impl Place {
         format!("{DIR}/{:05}.partial", self.shard.0)
     }
 
-    pub(crate) async fn has_partial(self, disk: &dyn Disk) -> disk::Result<bool> {
+    pub(crate) async fn has_partial(self, disk: &dyn Disk) -> tributary_disk::Result<bool> {
         let dir = self.partial_dir();
         Ok(disk.list(DIR).await?.iter().any(|name| format!("{DIR}/{name}") == dir))
     }
 
     /// Makes the folder of a complete import that of this place.
-    pub(crate) async fn adopt_partial(self, disk: &dyn Disk) -> disk::Result<()> {
+    pub(crate) async fn adopt_partial(self, disk: &dyn Disk) -> tributary_disk::Result<()> {
         disk.rename(&self.partial_dir(), &self.dir()).await?;
         disk.sync_dir(DIR).await
     }
@@ -146,8 +146,8 @@ impl Place {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use tributary_journal::disk::Files;
-    use tributary_journal::disk::memory::MemoryDisk;
+    use tributary_disk::Files;
+    use tributary_disk::memory::MemoryDisk;
 
     use super::*;
 

@@ -4,9 +4,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use tributary_journal::disk::{self, DiskError, ErrorKind};
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{Result, StreamError, StreamId, StreamReader};
+use tributary_disk::{DiskError, ErrorKind};
+use tributary_wal::Index;
+use tributary_wal::streams::{Result, StreamError, StreamId, StreamReader};
 
 use crate::shard::storage::place::Place;
 
@@ -26,7 +26,7 @@ impl ShardLog {
         reader: StreamReader,
         place: Place,
         checkpoint: Index,
-    ) -> disk::Result<Self> {
+    ) -> tributary_disk::Result<Self> {
         let stream = place.stream();
         // The log must reach back to the checkpoint, since it is purged only up to there.
         let Range { start, end } = reader.bounds(stream).unwrap_or_default();

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::{error, info};
-use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_proto::ProposeError;
 use tributary_runtime::Shutdown;
 

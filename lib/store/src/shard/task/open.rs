@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
-use tributary_journal::disk::Disk;
-use tributary_journal::log::streams::StreamsHandle;
+use tributary_disk::Disk;
 use tributary_runtime::Shutdown;
+use tributary_wal::streams::StreamsHandle;
 
 use crate::metrics::StoreMetrics;
 use crate::shard::model::options::ShardOptions;

@@ -1,7 +1,7 @@
 //! The state that a shard publishes for its readers: its latest view, or why it has failed.
 
 use thiserror::Error;
-use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_proto::ShardId;
 
 use crate::log_position::EntryId;

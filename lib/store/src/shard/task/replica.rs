@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use tributary_model::codec::Writer;
 use tributary_proto::{EdgeId, ProposeError, ShardId};
+use tributary_wal::Index;
+use tributary_wal::streams::{MetadataKey, StreamId, StreamsHandle};
 
 use crate::command::ShardCommand;
 use crate::export::{ExportError, Import};

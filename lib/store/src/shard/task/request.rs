@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{MetadataKey, StreamId};
 use tributary_model::{GroupId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
+use tributary_wal::Index;
+use tributary_wal::streams::{MetadataKey, StreamId};
 
 use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;

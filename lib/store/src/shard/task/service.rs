@@ -12,11 +12,11 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::{Instrument, debug_span, error};
-use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{StreamError, StreamId};
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_proto::ProposeError;
 use tributary_runtime::{Backoff, Gauge, Shutdown, off_runtime_if_large};
+use tributary_wal::Index;
+use tributary_wal::streams::{StreamError, StreamId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::family::Damaged;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
-use tributary_journal::log::Index;
-use tributary_journal::log::streams::{MetadataKey, StreamsHandle};
+use tributary_disk::{Disk, DiskError, ErrorKind};
+use tributary_wal::Index;
+use tributary_wal::streams::{MetadataKey, StreamsHandle};
 
 use crate::export::{ExportError, Import, Part};
 use crate::family::commit::CheckpointRow;
@@ -78,7 +78,7 @@ impl ShardStorage {
 
     /// Opens the shard's current data, as of its last checkpoint. Returns `None` if the shard is
     /// absent.
-    pub(crate) async fn find(&mut self) -> disk::Result<Option<OpenShard>> {
+    pub(crate) async fn find(&mut self) -> tributary_disk::Result<Option<OpenShard>> {
         let place = Place::find(&*self.disk, self.place.shard()).await?;
         self.place = place;
         // An earlier attempt to switch folders may have failed with an unknown result.
@@ -93,7 +93,7 @@ impl ShardStorage {
         Ok(opened)
     }
 
-    async fn open(&self, place: Place) -> disk::Result<OpenShard> {
+    async fn open(&self, place: Place) -> tributary_disk::Result<OpenShard> {
         let dir: Arc<str> = place.dir().into();
         let database = Database::open(self.disk.clone(), dir.clone()).await?;
         let loaded = load(&database, &self.options, self.metrics.clone(), dir, None).await?;
@@ -130,7 +130,7 @@ impl ShardStorage {
 
     /// Makes the shard absent, by switching to a folder that does not exist. `dir`: shared with the
     /// views of the old data.
-    pub(crate) async fn discard(&mut self, dir: Arc<str>) -> disk::Result<()> {
+    pub(crate) async fn discard(&mut self, dir: Arc<str>) -> tributary_disk::Result<()> {
         let before = self.place;
         let next = self.next_unused().await?;
         self.may_create = false;
@@ -189,7 +189,7 @@ impl ShardStorage {
 
     /// Finds the next unused folder. Leftovers of earlier attempts are kept until the next start:
     /// if the file that states the current folder is lost, one of them may be the shard's.
-    async fn next_unused(&self) -> disk::Result<Place> {
+    async fn next_unused(&self) -> tributary_disk::Result<Place> {
         let used = Place::all(&*self.disk).await?;
         let mut next = self.place.next();
         while used.contains(&next) {
@@ -198,7 +198,7 @@ impl ShardStorage {
         Ok(next)
     }
 
-    async fn switch_to(&mut self, next: Place, dir: Arc<str>) -> disk::Result<()> {
+    async fn switch_to(&mut self, next: Place, dir: Arc<str>) -> tributary_disk::Result<()> {
         self.is_uncertain = true;
         next.make_current(&*self.disk).await?;
         self.is_uncertain = false;
@@ -208,7 +208,7 @@ impl ShardStorage {
     }
 
     /// Makes sure that the next start uses the current folder, after a failed attempt to switch.
-    pub(crate) async fn confirm_current(&mut self) -> disk::Result<()> {
+    pub(crate) async fn confirm_current(&mut self) -> tributary_disk::Result<()> {
         if self.is_uncertain {
             self.place.make_current(&*self.disk).await?;
             self.is_uncertain = false;

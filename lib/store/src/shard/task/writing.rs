@@ -11,10 +11,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
-use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_journal::log::Index;
+use tributary_disk::{DiskError, ErrorKind};
 use tributary_proto::{ProposeError, ShardId};
 use tributary_runtime::poll_off_runtime;
+use tributary_wal::Index;
 
 use crate::shard::model::error::ShardError;
 use crate::shard::model::scrub_page::ScrubPage;

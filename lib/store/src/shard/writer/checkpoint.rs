@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_journal::disk::Batch;
+use tributary_disk::Batch;
 use tributary_model::Tenant;
 
 use super::garbage::Garbage;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_journal::disk::{Batch, DeletedRange, KeyRange};
+use tributary_disk::{Batch, DeletedRange, KeyRange};
 
 use crate::family;
 use crate::family::commit::StateRow;

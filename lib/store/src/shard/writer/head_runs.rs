@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_journal::disk::Batch;
+use tributary_disk::Batch;
 use tributary_model::codec::Writer;
 use tributary_model::{Delta, Exemplars, GroupId, Layout, Tenant, keep_first_values};
 

@@ -1,7 +1,7 @@
 //! Writes the runs of the index. A checkpoint writes a new part for each day that has groups or
 //! series not indexed there yet, and compaction merges parts in one step.
 
-use tributary_journal::disk::Batch;
+use tributary_disk::Batch;
 use tributary_model::Field;
 
 use super::Writer;

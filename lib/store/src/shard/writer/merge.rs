@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use tokio::task::yield_now;
-use tributary_journal::disk::Batch;
+use tributary_disk::Batch;
 use tributary_model::Tenant;
 
 use super::combiner::Combiner;

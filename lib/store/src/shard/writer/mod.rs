@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_journal::disk::{Batch, Snapshot};
+use tributary_disk::{Batch, Snapshot};
 use tributary_model::Tenant;
 
 use self::garbage::Garbage;

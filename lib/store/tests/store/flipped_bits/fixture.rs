@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tributary_journal::disk::real::RealDisk;
+use tributary_disk::real::RealDisk;
 use tributary_model::{
     Delta, DeltaSet, Exemplar, Exemplars, Group, GroupContent, GroupId, Labels, Layout,
     SampleValue, SeriesId, SpanIds, Tenant, WindowEnd, encode_exemplars,

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tributary_journal::disk::real::RealDisk;
+use tributary_disk::real::RealDisk;
 use tributary_model::{DeltaSet, Labels, SeriesId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_store::Options;

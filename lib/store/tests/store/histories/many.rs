@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use tributary_journal::disk::memory::MemoryDisk;
+use tributary_disk::memory::MemoryDisk;
 
 use crate::histories::history::History;
 use crate::histories::names::Names;

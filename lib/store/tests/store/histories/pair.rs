@@ -38,7 +38,7 @@ pub(crate) async fn run(history: &History, second: Ground, names: &Names) -> Res
     let entries = entries(history, names);
     let mut rng = StdRng::seed_from_u64(history.seed);
     let mut states = vec![State::default(); SHARDS];
-    let first = Ground::Memory(tributary_journal::disk::memory::MemoryDisk::new());
+    let first = Ground::Memory(tributary_disk::memory::MemoryDisk::new());
     let mut stores =
         [(ONE_BY_ONE, open(first, &ONE_BY_ONE).await?), (IN_BULK, open(second, &IN_BULK).await?)];
     let mut tally = Tally { histories: 1, ..Tally::default() };
@@ -162,7 +162,7 @@ async fn compare(
                 }
             }
         }
-        let error = |error: tributary_journal::disk::DiskError| error.to_string();
+        let error = |error: tributary_disk::DiskError| error.to_string();
         let [first, second] = &views;
         let digests = [
             first.replica_digest().await.map_err(error)?,

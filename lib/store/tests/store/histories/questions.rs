@@ -6,7 +6,6 @@ use std::fmt;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use tributary_journal::disk;
 use tributary_model::{Group, GroupId, LayoutId, Naming, Tenant};
 use tributary_store::{
     CounterSum, DeltaColumns, GroupHistory, GroupSelector, MatchOp, Matcher, Projection, View,
@@ -83,7 +82,7 @@ impl Question {
     }
 
     pub(crate) async fn ask(&self, view: &View, shard: usize, names: &Names) -> Asked {
-        let unreadable = |error: tributary_journal::disk::DiskError| error.to_string();
+        let unreadable = |error: tributary_disk::DiskError| error.to_string();
         let answer = match self {
             Question::Groups { tenant, groups, from, to } => {
                 let known = names.groups(shard, *tenant);
@@ -249,7 +248,7 @@ async fn find(
     tenant: &Tenant,
     matchers: &[Matcher],
     (from, to): (i64, i64),
-) -> disk::Result<Result<BTreeSet<usize>, String>> {
+) -> tributary_disk::Result<Result<BTreeSet<usize>, String>> {
     let matchers_of: Vec<_> = matchers.iter().collect();
     let found = view
         .find_groups(tenant, &GroupSelector::new(&matchers_of, &Naming::default()), (from, to))
@@ -275,7 +274,7 @@ async fn all_exemplars(
     view: &View,
     names: &Names,
     shard: usize,
-) -> disk::Result<BTreeMap<MinuteKey, Slowest>> {
+) -> tributary_disk::Result<BTreeMap<MinuteKey, Slowest>> {
     let mut all = BTreeMap::new();
     for (number, tenant) in names.tenants.iter().enumerate() {
         let ids: Vec<_> = names.groups(shard, number).iter().map(|(id, _)| *id).collect();

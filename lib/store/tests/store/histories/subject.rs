@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
-use tributary_journal::log::streams;
+use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_runtime::testing::ManualClock;
 use tributary_store::export::ExportError;
 use tributary_store::{Options, StoreMetrics, View};
+use tributary_wal::streams;
 
 use crate::histories::history::edges::Proposal;
 use crate::histories::history::{Crash, Ill, Trouble};
@@ -204,7 +204,7 @@ impl Counted {
 
 #[cfg(feature = "rocksdb")]
 mod rocksdb {
-    use tributary_journal::disk::real::{Options, RealDisk};
+    use tributary_disk::real::{Options, RealDisk};
 
     /// Opens a disk whose memtables are so small that RocksDB also flushes by itself.
     pub(super) fn disk(folder: &tempfile::TempDir) -> Result<RealDisk, String> {

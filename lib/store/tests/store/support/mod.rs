@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tributary_journal::disk::{self, Disk};
+use tributary_disk::Disk;
 use tributary_model::{DeltaSet, Layout};
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
@@ -26,7 +26,10 @@ pub(crate) struct RunningStore {
 
 impl RunningStore {
     /// Opens and starts a store, and waits until each shard has applied its log or has failed.
-    pub(crate) async fn start(disk: &(impl Disk + Clone), options: Options) -> disk::Result<Self> {
+    pub(crate) async fn start(
+        disk: &(impl Disk + Clone),
+        options: Options,
+    ) -> tributary_disk::Result<Self> {
         let (store, handle) = ReplicatedStore::open_alone(disk, options).await?;
         let groups = store.groups().clone();
         let (stop, stopped) = Shutdown::channel();

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use tokio::task::consume_budget;
-use tributary_journal::disk;
 use tributary_model::{Family, Labels, NativeHistogram};
 
 use super::deletes::ListedDeletes;
@@ -39,7 +38,7 @@ impl Collector<'_> {
     pub(super) async fn add_definitions(
         &mut self,
         definitions: Vec<(Definition, bool)>,
-    ) -> disk::Result<()> {
+    ) -> tributary_disk::Result<()> {
         let mut doubtful = Vec::new();
         for (definition, may_be_deleted) in definitions {
             match self.member(definition) {
@@ -62,7 +61,10 @@ impl Collector<'_> {
     }
 
     /// Adds a definition that no delete touches, and returns whether it matches.
-    pub(super) fn add_definition(&mut self, definition: Definition) -> disk::Result<bool> {
+    pub(super) fn add_definition(
+        &mut self,
+        definition: Definition,
+    ) -> tributary_disk::Result<bool> {
         let Some(member) = self.member(definition) else { return Ok(false) };
         self.add(&member).map(|()| true)
     }
@@ -92,7 +94,7 @@ impl Collector<'_> {
         member.derived.iter().chain([&member.labels]).any(|labels| self.listing.wants(labels))
     }
 
-    fn add(&mut self, member: &Member) -> disk::Result<()> {
+    fn add(&mut self, member: &Member) -> tributary_disk::Result<()> {
         if *self.listing.subject() != ListingSubject::Series {
             self.listing.add(&member.labels);
             for text in self.known.unlisted(member.family.clone(), &member.derived, self.listing) {

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tributary_journal::disk;
 use tributary_model::{Delta, GroupId, Layout, SeriesId, WindowEnd};
 
 use super::request::{ListedData, ListingRequest};
@@ -65,7 +64,10 @@ impl<'a> ListedDeletes<'a> {
 
     /// Returns those groups or series that have data which no delete hides. The range is read
     /// backwards in growing slices, so a series that goes on costs only its latest samples.
-    pub(super) async fn with_data(&self, mut ids: Vec<u128>) -> disk::Result<BTreeSet<u128>> {
+    pub(super) async fn with_data(
+        &self,
+        mut ids: Vec<u128>,
+    ) -> tributary_disk::Result<BTreeSet<u128>> {
         let TimeRange { from_ms: first_ms, mut to_ms } = self.data_range;
         let mut length_ms = FIRST_SLICE_MS;
         let mut found = BTreeSet::new();
@@ -82,7 +84,12 @@ impl<'a> ListedDeletes<'a> {
         Ok(found)
     }
 
-    async fn have_data(&self, ids: &[u128], from_ms: i64, to_ms: i64) -> disk::Result<Vec<bool>> {
+    async fn have_data(
+        &self,
+        ids: &[u128],
+        from_ms: i64,
+        to_ms: i64,
+    ) -> tributary_disk::Result<Vec<bool>> {
         let tenant = self.request.tenant;
         if self.is_of_series {
             let ids = Vec::from_iter(ids.iter().copied().map(SeriesId));

@@ -28,7 +28,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tokio::task::consume_budget;
-use tributary_journal::disk;
 use tributary_model::METRIC_NAME;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -67,7 +66,7 @@ type SeenIds = BTreeMap<u128, bool>;
 pub async fn list(
     shards: &[(&View, TimeRange)],
     request: ListingRequest<'_>,
-) -> disk::Result<Listing> {
+) -> tributary_disk::Result<Listing> {
     let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
     let mut matchers = request.matchers.to_vec();
     if matches!(request.data, ListedData::OtlpCounters) {
@@ -164,7 +163,7 @@ impl Collector<'_> {
         &mut self,
         entries: impl Iterator<Item = IndexEntry<'_>>,
         days: &RangeInclusive<Day>,
-    ) -> disk::Result<()> {
+    ) -> tributary_disk::Result<()> {
         let depth = Depth::of(self.listing.subject(), self.request.data);
         let mut doubtful = Vec::new();
         let mut counts = ReadCounts::default();
@@ -205,7 +204,7 @@ impl Collector<'_> {
         may_add
     }
 
-    async fn add_index(&mut self, mut parts: Vec<&Run>) -> disk::Result<()> {
+    async fn add_index(&mut self, mut parts: Vec<&Run>) -> tributary_disk::Result<()> {
         if matches!(self.request.data, ListedData::OtlpCounters) {
             parts.retain(|part| part.has_otlp_counters);
         }
@@ -220,7 +219,7 @@ impl Collector<'_> {
     }
 
     /// Each step reads the rows of all these parts in one scan.
-    async fn add_parts(&mut self, runs: &[&Run], seen: &mut SeenIds) -> disk::Result<()> {
+    async fn add_parts(&mut self, runs: &[&Run], seen: &mut SeenIds) -> tributary_disk::Result<()> {
         let view = self.view;
         let directories = view.directories(runs).await?;
         let mut parts = Vec::new();
@@ -268,7 +267,11 @@ impl Collector<'_> {
     }
 
     /// Each member comes with whether a delete may have hidden its data on the part's day.
-    async fn add_members(&mut self, part: &Run, members: &[(Member, bool)]) -> disk::Result<()> {
+    async fn add_members(
+        &mut self,
+        part: &Run,
+        members: &[(Member, bool)],
+    ) -> tributary_disk::Result<()> {
         for members in members.chunks(DEFINITIONS_PER_STEP) {
             if self.listing.is_complete() {
                 break;

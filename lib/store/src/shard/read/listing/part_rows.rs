@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::task::consume_budget;
-use tributary_journal::disk;
 
 use crate::index::TermRow;
 use crate::run::Run;
@@ -18,7 +17,7 @@ impl PartRows {
     pub(super) async fn read(
         view: &View,
         wanted: Vec<(&Run, BTreeSet<u32>)>,
-    ) -> disk::Result<Vec<Self>> {
+    ) -> tributary_disk::Result<Vec<Self>> {
         let mut rows = Vec::new();
         for (part, numbers) in &wanted {
             rows.extend(numbers.iter().map(|number| (*part, *number)));

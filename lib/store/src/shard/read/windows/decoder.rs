@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tributary_journal::disk;
 use tributary_model::codec::DecodeError;
 use tributary_model::{Delta, Layout, LayoutId, WindowEnd};
 
@@ -78,7 +77,7 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
         &mut self,
         group: &PageGroup<'_>,
         entries: &[FoundEntry],
-    ) -> disk::Result<()> {
+    ) -> tributary_disk::Result<()> {
         for entry in entries {
             self.add_entry(group, entry).map_err(|damage| {
                 let slice = group.sources.slices[entry.slice];

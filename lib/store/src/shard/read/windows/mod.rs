@@ -24,7 +24,6 @@ mod visitor;
 use std::ops::Range;
 
 use tokio::task::yield_now;
-use tributary_journal::disk;
 use tributary_model::{GroupId, Tenant};
 
 use self::decoder::Decoder;
@@ -46,7 +45,7 @@ impl View {
         groups: &[GroupId],
         request: &WindowRequest<'_>,
         visitor: &mut (impl WindowVisitor + Send),
-    ) -> disk::Result<()> {
+    ) -> tributary_disk::Result<()> {
         if groups.is_empty() {
             return Ok(());
         }
@@ -87,7 +86,7 @@ impl View {
         &self,
         page: &[PageGroup<'_>],
         piece: Option<Range<usize>>,
-    ) -> disk::Result<Vec<FoundEntry>> {
+    ) -> tributary_disk::Result<Vec<FoundEntry>> {
         let mut entries = Vec::new();
         let mut left = Vec::from_iter(0..page.len());
         // Mostly all groups have the same sources.

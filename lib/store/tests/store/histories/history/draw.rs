@@ -3,8 +3,8 @@
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use tributary_journal::disk::ErrorKind;
-use tributary_journal::disk::memory::Operation;
+use tributary_disk::ErrorKind;
+use tributary_disk::memory::Operation;
 
 use super::values::Values;
 use super::{Crash, Drawn, History, Ill, Pace, Said, Step, Trouble, Word};

@@ -10,8 +10,8 @@ mod values;
 
 use std::fmt;
 
-use tributary_journal::disk::ErrorKind;
-use tributary_journal::disk::memory::Operation;
+use tributary_disk::ErrorKind;
+use tributary_disk::memory::Operation;
 
 use crate::histories::calendar::text;
 use crate::histories::moves::Interruption;

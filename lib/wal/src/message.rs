@@ -1,0 +1,208 @@
+//! The encoding of an edge's message as a record: in the edge's outbox, on the link, and in the log
+//! of a shard.
+//!
+//! A record starts with a version and a kind. Batches are compressed, since their labels repeat: to
+//! a third of the size, for a tenth of the time that applying a batch takes. Those that name most
+//! of their series by id are not.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::is_mostly_references;
+use tributary_proto::{DeltaBatch, Digest, ProducerId, ProducerMessage, Seq, ShardId};
+
+use crate::MAX_RECORD_BYTES;
+
+/// The first byte of a record.
+pub const RECORD_V1: u8 = 1;
+
+// The store uses the kinds 7, 9, 11 and 14 to 17 for its own commands.
+const WATERMARK: u8 = 1;
+const BATCH: u8 = 2;
+const EXEMPLARS: u8 = 6;
+const CLOSE: u8 = 10;
+const GAP: u8 = 13;
+
+/// The time of receipt of a message that has none: the latest possible time.
+const NO_TIME: i64 = i64::MAX;
+
+/// Encodes a message that no core has received yet.
+pub fn encode_message(message: &ProducerMessage) -> Bytes {
+    encode_received(message, NO_TIME)
+}
+
+/// Decodes a message that was encoded by [`encode_message`].
+pub fn decode_message(record: &Bytes) -> Result<ProducerMessage, DecodeError> {
+    decode_received(record).map(|(message, _)| message)
+}
+
+/// Encodes a message with the time at which a core received it. Only batches store that time.
+pub fn encode_received(message: &ProducerMessage, received_ms: i64) -> Bytes {
+    let mut w = Writer::new();
+    w.u8(RECORD_V1);
+    match message {
+        ProducerMessage::Watermark { producer, after, watermark_ms } => {
+            w.u8(WATERMARK);
+            w.fixed(producer.to_bytes());
+            w.varint(after.0);
+            w.signed(*watermark_ms);
+        }
+        ProducerMessage::Batch(batch) => {
+            w.u8(BATCH);
+            w.fixed(batch.producer.to_bytes());
+            w.varint(batch.seq.0);
+            w.varint(batch.shard.0);
+            w.signed(batch.watermark_ms);
+            w.signed(received_ms);
+            w.fixed(batch.digest.0.to_le_bytes());
+            compress(&batch.payload, &mut w);
+        }
+        ProducerMessage::Gap { producer, from, until } => {
+            w.u8(GAP);
+            w.fixed(producer.to_bytes());
+            w.varint(from.0);
+            w.varint(until.0);
+        }
+        ProducerMessage::Close { producer, after } => {
+            w.u8(CLOSE);
+            w.fixed(producer.to_bytes());
+            w.varint(after.0);
+        }
+        ProducerMessage::Exemplars { producer, payload } => {
+            w.u8(EXEMPLARS);
+            w.fixed(producer.to_bytes());
+            w.raw(payload);
+        }
+    }
+    w.into_bytes().into()
+}
+
+/// Decodes a message, and for a batch the time at which a core received it.
+pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeError> {
+    let mut r = Reader::new(record);
+    match r.u8()? {
+        RECORD_V1 => {}
+        other => return Err(DecodeError::UnknownVersion(other)),
+    }
+    let kind = r.u8()?;
+    let producer: [u8; ProducerId::BYTES] = r.fixed()?;
+    let producer = ProducerId::from_bytes(&producer).ok_or(DecodeError::Bad("producer"))?;
+    let message = match kind {
+        WATERMARK => ProducerMessage::Watermark {
+            producer,
+            after: Seq(r.varint()?),
+            watermark_ms: r.signed()?,
+        },
+        BATCH => {
+            let seq = Seq(r.varint()?);
+            let shard = ShardId(u16::try_from(r.varint()?).map_err(|_| DecodeError::Bad("shard"))?);
+            let watermark_ms = r.signed()?;
+            let received_ms = r.signed()?;
+            let digest = Digest(u128::from_le_bytes(r.fixed()?));
+            let payload = decompress(record, &mut r)?;
+            let batch = DeltaBatch { producer, shard, seq, digest, watermark_ms, payload };
+            return Ok((ProducerMessage::Batch(batch), received_ms));
+        }
+        EXEMPLARS => {
+            let payload = record.slice(record.len() - r.left()..);
+            return Ok((ProducerMessage::Exemplars { producer, payload }, NO_TIME));
+        }
+        GAP => ProducerMessage::Gap { producer, from: Seq(r.varint()?), until: Seq(r.varint()?) },
+        CLOSE => ProducerMessage::Close { producer, after: Seq(r.varint()?) },
+        _ => return Err(DecodeError::Bad("kind of message")),
+    };
+    r.finish()?;
+    Ok((message, NO_TIME))
+}
+
+/// The length that a compressed batch states for its payload. Zero for other records, and for those
+/// that cannot be decoded.
+pub fn inflated_bytes(record: &[u8]) -> usize {
+    let stated = |r: &mut Reader<'_>| {
+        if r.fixed()? != [RECORD_V1, BATCH] {
+            return Ok(0);
+        }
+        // The producer, the number, the shard, both times and the digest.
+        let _ = (
+            r.raw(ProducerId::BYTES)?,
+            r.varint()?,
+            r.varint()?,
+            r.signed()?,
+            r.signed()?,
+            r.raw(16)?,
+        );
+        if r.u8()? == ZSTD { r.varint() } else { Ok(0) }
+    };
+    let stated = stated(&mut Reader::new(record)).ok().and_then(|len| usize::try_from(len).ok());
+    stated.filter(|len| COMPRESSED_BYTES.contains(len)).unwrap_or(0)
+}
+
+/// The most bytes to which the batches of one bundle may inflate.
+pub const MAX_BUNDLE_BYTES: usize = 2 << 20;
+
+/// Joins encoded messages, for one request.
+pub fn encode_bundle<'a>(records: impl Iterator<Item = &'a Bytes>) -> Bytes {
+    let mut w = Writer::new();
+    records.for_each(|record| w.bytes(record));
+    w.into_bytes().into()
+}
+
+/// Decodes a bundle that has exactly so many messages.
+pub fn decode_bundle(bundle: &Bytes, count: usize) -> Result<Vec<ProducerMessage>, DecodeError> {
+    if inflated_bundle_bytes(bundle, count) > MAX_BUNDLE_BYTES {
+        return Err(DecodeError::Bad("bundle: it is too large"));
+    }
+    let mut r = Reader::new(bundle);
+    let messages = (0..count).map(|_| decode_message(&bundle.slice_ref(r.bytes()?)));
+    let messages = messages.collect::<Result<_, _>>()?;
+    r.finish().map(|()| messages)
+}
+
+/// The sum of [`inflated_bytes`] over the first messages of a bundle.
+pub fn inflated_bundle_bytes(bundle: &[u8], count: usize) -> usize {
+    let mut r = Reader::new(bundle);
+    std::iter::from_fn(|| r.bytes().ok()).take(count).map(inflated_bytes).sum()
+}
+
+/// Lengths of payloads that are compressed, in bytes. Shorter ones gain too little. Longer ones
+/// exceed the limit of a log record, and a damaged length must not make the decoder allocate more.
+const COMPRESSED_BYTES: RangeInclusive<usize> = 512..=MAX_RECORD_BYTES;
+/// The zstd compression level. It is low, since speed matters more than size.
+const ZSTD_LEVEL: i32 = 1;
+const UNCOMPRESSED: u8 = 0;
+const ZSTD: u8 = 1;
+
+/// Writes a payload as the last part of a record.
+pub fn compress(payload: &Bytes, w: &mut Writer) {
+    let is_worth_it = COMPRESSED_BYTES.contains(&payload.len()) && !is_mostly_references(payload);
+    let compressed = is_worth_it.then(|| zstd::bulk::compress(payload, ZSTD_LEVEL));
+    match compressed {
+        Some(Ok(compressed)) if compressed.len() < payload.len() => {
+            w.u8(ZSTD);
+            w.varint_u64(payload.len() as u64);
+            w.raw(&compressed);
+        }
+        // The payload is not worth it, does not shrink, or there is no memory to compress it.
+        _ => {
+            w.u8(UNCOMPRESSED);
+            w.raw(payload);
+        }
+    }
+}
+
+/// Reads the payload that `r`, a reader of `record`, has reached.
+pub fn decompress(record: &Bytes, r: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
+    match r.u8()? {
+        UNCOMPRESSED => Ok(record.slice(record.len() - r.left()..)),
+        ZSTD => {
+            let bad = DecodeError::Bad("batch: its compressed payload");
+            let len =
+                usize::try_from(r.varint()?).ok().filter(|len| COMPRESSED_BYTES.contains(len));
+            let compressed = r.raw(r.left())?;
+            let payload = zstd::bulk::decompress(compressed, len.ok_or(bad)?).map_err(|_| bad)?;
+            if Some(payload.len()) == len { Ok(payload.into()) } else { Err(bad) }
+        }
+        _ => Err(DecodeError::Bad("batch: its compression")),
+    }
+}

@@ -1,0 +1,167 @@
+//! Tracks which segments exist, and how much of each is live.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::records::location::RecordLocation;
+use super::{Index, Position, StreamId};
+use crate::segment::Segment;
+use tributary_disk::File;
+
+/// The number of tables to keep. Recovery needs one, and another in case that one is damaged.
+const TABLES: usize = 2;
+
+pub(super) struct SegmentUsage {
+    pub(super) first: Position,
+    pub(super) file: Arc<dyn File>,
+    pub(super) bytes: u64,
+    /// Whether the segment's table is readable.
+    has_table: bool,
+    live_records: u64,
+    pub(super) live_bytes: u64,
+    /// The indexes that were written to this segment, by stream. Some of them may be dead.
+    runs: BTreeMap<StreamId, Vec<Range<Index>>>,
+}
+
+impl SegmentUsage {
+    fn new(log_segment: &Segment) -> Self {
+        SegmentUsage {
+            first: log_segment.first.into(),
+            file: Arc::clone(&log_segment.file),
+            bytes: log_segment.len,
+            has_table: false,
+            live_records: 0,
+            live_bytes: 0,
+            runs: BTreeMap::new(),
+        }
+    }
+
+    /// Removes and returns some of `runs`, with at most `records` indexes.
+    pub(super) fn take_runs(&mut self, mut records: u64) -> Vec<(StreamId, Range<Index>)> {
+        let mut taken = Vec::new();
+        while records > 0
+            && let Some(mut of_stream) = self.runs.first_entry()
+        {
+            let stream = *of_stream.key();
+            let Some(run) = of_stream.get_mut().last_mut() else {
+                of_stream.remove();
+                continue;
+            };
+            let until = Index(run.end.0.min(run.start.0.saturating_add(records)));
+            records -= until.0 - run.start.0;
+            taken.push((stream, run.start..until));
+            run.start = until;
+            if run.is_empty() {
+                of_stream.get_mut().pop();
+            }
+        }
+        taken
+    }
+
+    pub(super) fn note_run(&mut self, stream: StreamId, indexes: Range<Index>) {
+        let runs = self.runs.entry(stream).or_default();
+        match runs.last_mut() {
+            Some(last) if last.end == indexes.start => last.end = indexes.end,
+            _ => runs.push(indexes),
+        }
+    }
+}
+
+/// The segments, oldest first. Segments without records are left out.
+#[derive(Default)]
+pub(super) struct Segments(VecDeque<SegmentUsage>);
+
+impl Segments {
+    /// Updates the sizes of the segments, and adds new ones.
+    pub(super) fn update<'a>(
+        &mut self,
+        log_segments: impl DoubleEndedIterator<Item = &'a Segment>,
+    ) {
+        let known = self.0.back().map(|last| last.first);
+        let unknown = |segment: &&Segment| Some(Position::from(segment.first)) >= known;
+        let new: Vec<&Segment> = log_segments.rev().take_while(unknown).collect();
+        for new in new.into_iter().rev().filter(|new| new.first < new.next) {
+            match self.0.back_mut() {
+                Some(last) if last.first == new.first.into() => last.bytes = new.len,
+                _ => self.0.push_back(SegmentUsage::new(new)),
+            }
+        }
+    }
+
+    pub(super) fn first(&self) -> Position {
+        self.0.front().map_or(Position(0), |segment| segment.first)
+    }
+
+    pub(super) fn of(&self, position: Position) -> Option<&SegmentUsage> {
+        self.0.get(self.index_of(position)?)
+    }
+
+    fn of_mut(&mut self, position: Position) -> Option<&mut SegmentUsage> {
+        let at = self.index_of(position)?;
+        self.0.get_mut(at)
+    }
+
+    fn index_of(&self, position: Position) -> Option<usize> {
+        self.0.partition_point(|segment| segment.first <= position).checked_sub(1)
+    }
+
+    pub(super) fn has_table(&mut self, position: Position) {
+        if let Some(segment) = self.of_mut(position) {
+            segment.has_table = true;
+        }
+    }
+
+    pub(super) fn add_live(&mut self, stream: StreamId, index: Index, location: RecordLocation) {
+        if let Some(segment) = self.of_mut(location.position) {
+            segment.live_records += 1;
+            segment.live_bytes += location.size();
+            segment.note_run(stream, index..index.next());
+        }
+    }
+
+    pub(super) fn free(&mut self, location: RecordLocation) {
+        if location.is_lost() {
+            return;
+        }
+        if let Some(segment) = self.of_mut(location.position) {
+            segment.live_records -= 1;
+            segment.live_bytes -= location.size();
+        }
+    }
+
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.0.iter().map(|segment| segment.live_bytes).sum()
+    }
+
+    /// The position up to which the log can be trimmed: the beginning of a segment that has a
+    /// table, is not the last one with a table, and has no live records before it.
+    pub(super) fn trimmable(&self) -> Option<Position> {
+        let most = self.last_removable()?;
+        let dead = self.0.iter().take_while(|segment| segment.live_records == 0).count();
+        let to = self.0.range(1..=dead.min(most)).rev().find(|segment| segment.has_table)?;
+        Some(to.first)
+    }
+
+    pub(super) fn remove_before(&mut self, position: Position) {
+        while self.0.front().is_some_and(|segment| segment.first < position) {
+            self.0.pop_front();
+        }
+    }
+
+    /// The oldest segment with live records, if it can be removed once these are gone.
+    pub(super) fn oldest_live(&self) -> Option<&SegmentUsage> {
+        let most = self.last_removable()?;
+        self.0.range(..most).find(|segment| segment.live_records > 0)
+    }
+
+    pub(super) fn segment_mut(&mut self, first: Position) -> Option<&mut SegmentUsage> {
+        self.of_mut(first).filter(|segment| segment.first == first)
+    }
+
+    /// The number of segments before the oldest table to keep. Only these can be removed.
+    fn last_removable(&self) -> Option<usize> {
+        let tables = self.0.iter().enumerate().rev().filter(|(_, segment)| segment.has_table);
+        tables.map(|(at, _)| at).nth(TABLES - 1).filter(|at| *at > 0)
+    }
+}

@@ -1,0 +1,170 @@
+//! The task that owns the log. It writes all waiting operations as one batch with one sync.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
+use tracing::{debug, warn};
+use tributary_runtime::{Histogram, Shutdown};
+
+use super::handle::StreamRequest;
+use super::{Options, Recovered, Result, StreamError, Streams, StreamsHandle};
+use tributary_disk::Files;
+
+/// The maximum number of operations in a batch.
+const BATCH_OPS: usize = 4096;
+/// A batch ends with the operation that reaches this size in bytes, or the size of a segment.
+const BATCH_BYTES: usize = 8 << 20;
+/// The number of lazy operations that are worth a sync of their own.
+const LAZY_OPS: usize = 1024;
+/// The backoff after a failed copy, while there are no operations.
+const COPY_RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+pub struct StreamsService {
+    streams: Streams,
+    requests: mpsc::UnboundedReceiver<StreamRequest>,
+    compactions: mpsc::Receiver<oneshot::Sender<Result<()>>>,
+    room: Arc<Semaphore>,
+    batch_bytes: usize,
+    /// Operations that were taken from the queue but not written yet, in order.
+    waiting: Vec<StreamRequest>,
+    /// The earliest time for the next copy.
+    next_copy: Instant,
+    write_seconds: Arc<Histogram>,
+}
+
+impl StreamsService {
+    pub async fn open(
+        files: Arc<dyn Files>,
+        dir: impl Into<String>,
+        options: Options,
+    ) -> Result<(StreamsService, StreamsHandle, Recovered)> {
+        // The semaphore counts its permits in 32 bits.
+        if u32::try_from(options.queue_bytes).is_err() || options.queue_bytes == 0 {
+            return Err(StreamError::Unfit { what: "queue_bytes is not between 1 and 4294967295" });
+        }
+        let (streams, recovered) = Streams::open(files, dir, options).await?;
+        let (sender, requests) = mpsc::unbounded_channel();
+        let (compactions_in, compactions) = mpsc::channel(1);
+        let room = Arc::new(Semaphore::new(options.queue_bytes));
+        let queue_bytes = options.queue_bytes;
+        let handle = StreamsHandle {
+            requests: sender,
+            compactions: compactions_in,
+            room: Arc::clone(&room),
+            queue_bytes,
+            reader: streams.reader(),
+        };
+        let segment_bytes = usize::try_from(options.segment_bytes).unwrap_or(usize::MAX);
+        let service = StreamsService {
+            streams,
+            requests,
+            compactions,
+            room,
+            batch_bytes: BATCH_BYTES.min(segment_bytes),
+            waiting: Vec::new(),
+            next_copy: Instant::now(),
+            write_seconds: Arc::default(),
+        };
+        Ok((service, handle, recovered))
+    }
+
+    /// How long it takes to write and sync the operations that wait.
+    pub fn write_seconds(&self) -> Arc<Histogram> {
+        self.write_seconds.clone()
+    }
+
+    /// Runs until all handles are dropped or a shutdown is requested. All queued operations are
+    /// written before it returns.
+    pub async fn run(mut self, shutdown: Shutdown) {
+        loop {
+            let copies = self.streams.is_copying_due();
+            tokio::select! {
+                // Operations come first. Each batch includes some copies anyway.
+                biased;
+                () = shutdown.requested() => break,
+                taken = self.requests.recv_many(&mut self.waiting, BATCH_OPS) => if taken == 0 { break },
+                Some(answer) = self.compactions.recv() => {
+                    // The caller may have stopped waiting.
+                    let _ = answer.send(self.streams.compact().await);
+                }
+                () = sleep_until(self.next_copy), if copies => self.copy().await,
+            }
+            let lazy = self.waiting.iter_mut().filter(|request| request.answer.is_none());
+            lazy.for_each(|request| request._room = None);
+            if self.is_due() {
+                self.write_all().await;
+            }
+        }
+        self.room.close();
+        self.requests.close();
+        while self.requests.recv_many(&mut self.waiting, BATCH_OPS).await > 0 {}
+        self.write_all().await;
+        if let Err(error) = self.streams.compact().await {
+            warn!(%error, "could not remove the dead records of the log");
+        }
+    }
+
+    /// Whether to write now: a caller waits, the log needs space, or there are enough lazy
+    /// operations.
+    fn is_due(&self) -> bool {
+        let is_waited_for = self.waiting.iter().any(|request| request.answer.is_some());
+        let needs_room = !self.waiting.is_empty() && self.streams.needs_room();
+        is_waited_for || needs_room || self.waiting.len() >= LAZY_OPS
+    }
+
+    async fn write_all(&mut self) {
+        let mut lazy = Vec::new();
+        while !self.waiting.is_empty() {
+            let batch = self.next_batch();
+            lazy.extend(self.write(batch).await);
+        }
+        self.waiting = lazy;
+    }
+
+    fn next_batch(&mut self) -> Vec<StreamRequest> {
+        let mut bytes = 0;
+        let last = self.waiting.iter().position(|request| {
+            bytes += request.bytes();
+            bytes >= self.batch_bytes
+        });
+        let later = last.map(|at| self.waiting.split_off(at + 1)).unwrap_or_default();
+        std::mem::replace(&mut self.waiting, later)
+    }
+
+    /// Writes a batch and responds to its callers. Returns the lazy operations that failed, since
+    /// no caller will retry them.
+    async fn write(&mut self, batch: Vec<StreamRequest>) -> Vec<StreamRequest> {
+        let (ops, waiters): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|request| (request.op, (request.answer, request._room))).unzip();
+        let began = Instant::now();
+        let written = self.streams.write(&ops).await;
+        self.write_seconds.observe_seconds(began.elapsed());
+        let has_failed = written.is_err();
+        let answers = written.unwrap_or_else(|error| {
+            // The callers get the error, and the segment log reports the first of a series.
+            debug!(%error, ops = ops.len(), "could not write a batch of operations");
+            vec![Err(error); ops.len()]
+        });
+        let mut lazy = Vec::new();
+        for ((op, (waiter, _room)), answer) in ops.into_iter().zip(waiters).zip(answers) {
+            match waiter {
+                // The caller may have stopped waiting.
+                Some(waiter) => drop(waiter.send(answer)),
+                None if has_failed || answer.is_err_and(|error| error.is_retryable()) => {
+                    lazy.push(StreamRequest { op, answer: None, _room: None });
+                }
+                None => {}
+            }
+        }
+        lazy
+    }
+
+    async fn copy(&mut self) {
+        if let Err(error) = self.streams.copy().await {
+            warn!(%error, "could not copy records forward; this is tried again");
+            self.next_copy = Instant::now() + COPY_RETRY_BACKOFF;
+        }
+    }
+}
