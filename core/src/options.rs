@@ -25,5 +25,5 @@ pub struct Options {
     pub rules: tributary_rules::Options,
     pub backup: tributary_backup::Options,
     /// The Parquet export, if there is one.
-    pub table: Option<tributary_table::Options>,
+    pub table: Option<tributary_parquet::Options>,
 }

@@ -13,6 +13,7 @@ use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, MetadataCommand};
+use tributary_parquet::{ParquetMetrics, ParquetService};
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
     Cluster, LinkedCore, MembershipError, RaftNode, ReplicatedStore, ShardReads,
@@ -21,7 +22,6 @@ use tributary_raft::{
 use tributary_rules::{Alertmanagers, EvaluatorService, RuleMetrics, Rules};
 use tributary_runtime::{Clock, Shutdown};
 use tributary_store::{ScrubHandle, Scrubber};
-use tributary_table::{TableMetrics, TableService};
 
 use crate::environment::{Environment, Executor};
 use crate::error::CoreError;
@@ -37,7 +37,7 @@ pub struct Core {
     files: Arc<dyn Files>,
     clock: Arc<dyn Clock>,
     edge_options: tributary_edge::Options,
-    table_options: Option<tributary_table::Options>,
+    parquet_options: Option<tributary_parquet::Options>,
     drain_delay: Duration,
     /// The threads for the evaluator of rules, until it is started.
     rule_executor: Option<Executor>,
@@ -57,7 +57,7 @@ pub struct CoreHandle {
     pub alertmanagers: Arc<Alertmanagers>,
     pub scrub: ScrubHandle,
     pub backups: Arc<Backups>,
-    pub table_metrics: Arc<TableMetrics>,
+    pub parquet_metrics: Arc<ParquetMetrics>,
 }
 
 /// The stages stop in the order of the fields, since each sends through the later ones.
@@ -149,7 +149,7 @@ impl Core {
                 alertmanagers,
                 scrub,
                 backups,
-                table_metrics: Arc::default(),
+                parquet_metrics: Arc::default(),
             };
             Ok(Core {
                 handle,
@@ -157,7 +157,7 @@ impl Core {
                 files,
                 clock,
                 edge_options,
-                table_options: options.table,
+                parquet_options: options.table,
                 drain_delay: options.drain_delay,
                 rule_executor: Some(environment.rule_executor),
             })
@@ -242,9 +242,9 @@ impl Core {
         let learner = self.handle.control.templates.learner.clone();
         services.spawn_endless("the learning of templates", learner.run());
         services.spawn_endless("the backup", backups.run());
-        if let Some(options) = self.table_options.take() {
-            let metrics = self.handle.table_metrics.clone();
-            let table = TableService { cluster: cluster.clone(), options, metrics };
+        if let Some(options) = self.parquet_options.take() {
+            let metrics = self.handle.parquet_metrics.clone();
+            let table = ParquetService { cluster: cluster.clone(), options, metrics };
             services.spawn("the Parquet export", |shutdown| table.run(shutdown));
         }
         services.spawn("the retention task", |shutdown| RetentionTask::new(cluster).run(shutdown));

@@ -144,14 +144,14 @@ pub(crate) fn series(config: &Config, budgets: &Budgets) -> span_series::Options
 /// Opens the bucket of the Parquet export, if one is configured.
 pub(crate) fn parquet_export(
     export: &tributary_config::ParquetExport,
-) -> anyhow::Result<Option<tributary_table::Options>> {
+) -> anyhow::Result<Option<tributary_parquet::Options>> {
     if export.url.is_empty() {
         return Ok(None);
     }
     let url: tributary_bucket::BucketUrl = export.url.parse().map_err(anyhow::Error::msg)?;
     let credentials =
         (!export.credentials_file.is_empty()).then(|| export.credentials_file.as_ref());
-    Ok(Some(tributary_table::Options {
+    Ok(Some(tributary_parquet::Options {
         bucket: url.open(credentials)?,
         is_folder: export.url.starts_with("file:"),
         every: export.interval.get(),

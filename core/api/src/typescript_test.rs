@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use expect_test::expect_file;
 use tributary_admin_proto::json::ClusterSummary;
 use tributary_admin_proto::{AuditList, CardinalityReport, TemplateList};
-use tributary_explain::{Explanation, Heatmap, Overview};
+use tributary_incidents::{Explanation, Heatmap, Overview};
 use ts_rs::{Config, TS, TypeVisitor};
 
 use crate::extensions::{cluster, incidents, regions, slos, slow_queries};

@@ -141,7 +141,7 @@ fn declared() -> Vec<&'static MetricSpec> {
         tributary_access::METRICS,
         tributary_api::METRICS,
         tributary_rules::METRICS,
-        tributary_table::METRICS,
+        tributary_parquet::METRICS,
         tributary_memory::METRICS,
         crate::METRICS,
     ];

@@ -219,8 +219,8 @@ fn observe(process: &mut Process, core: &CoreHandle) {
         ]
         .concat()
     });
-    let table_metrics = core.table_metrics.clone();
-    process.registry().add(&[], move || table_metrics.read(&[]));
+    let parquet_metrics = core.parquet_metrics.clone();
+    process.registry().add(&[], move || parquet_metrics.read(&[]));
     let store = core.cluster.store().clone();
     process.health().watch("store", move || health::store(&store.failed_shards()));
     process.observe_edge("local", &core.edge);

@@ -4,7 +4,7 @@
 use axum::response::Response;
 use tracing::{Instrument, debug_span};
 use tributary_access::Caller;
-use tributary_explain::{Explanation, OverviewRequest, Period, Reader};
+use tributary_incidents::{Explanation, OverviewRequest, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
 use tributary_query::report::{QueryDescription, TARGET};
 use tributary_query::{Error as QueryError, parse_selector};
@@ -36,7 +36,7 @@ pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<R
     };
     let records = &api.storage().rules.incidents(api.tenant());
     let request = OverviewRequest { period, service, has_calls, records };
-    let overview = tributary_explain::overview(&reader, request).await?;
+    let overview = tributary_incidents::overview(&reader, request).await?;
     success(overview, &reader.into_warnings(), &[])
 }
 
@@ -62,7 +62,7 @@ pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Re
     let period =
         Period { end_ms: period.start_ms + steps.ok_or_else(problem)? * step_ms, ..period };
     let reader = reader(&api, matchers).await?;
-    let heatmap = Box::pin(tributary_explain::heatmap(&reader, period, step_ms)).await?;
+    let heatmap = Box::pin(tributary_incidents::heatmap(&reader, period, step_ms)).await?;
     success(heatmap, &reader.into_warnings(), &[])
 }
 
@@ -111,7 +111,7 @@ async fn explain(
     let reader = reader(api, matchers).await?;
     let records = api.storage().rules.incidents(api.tenant());
     let explanation =
-        tributary_explain::explain(&reader, service, (period, offset_ms), &records).await?;
+        tributary_incidents::explain(&reader, service, (period, offset_ms), &records).await?;
     Ok((explanation, reader.into_warnings()))
 }
 

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use serde::Serialize;
-use tributary_explain::{ChangeSummary, Examination, Incident, Period};
+use tributary_incidents::{ChangeSummary, Examination, Incident, Period};
 use ts_rs::TS;
 
 use super::changes::{matchers, period};

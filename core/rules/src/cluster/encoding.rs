@@ -2,7 +2,7 @@
 //!
 //! The conversions name every field, so that a new one does not compile until it is stored.
 
-use tributary_explain::{Progress, Record};
+use tributary_incidents::{Progress, Record};
 use tributary_model::Labels;
 
 use super::backfill::{Backfill, RuleFilter};
@@ -41,7 +41,7 @@ impl Document for Thresholds {
 }
 
 impl Document for Record {
-    type Message = tributary_explain::proto::Record;
+    type Message = tributary_incidents::proto::Record;
 
     fn to_message(&self) -> Self::Message {
         self.to_message()
@@ -53,7 +53,7 @@ impl Document for Record {
 }
 
 impl Document for Progress {
-    type Message = tributary_explain::proto::Progress;
+    type Message = tributary_incidents::proto::Progress;
 
     fn to_message(&self) -> Self::Message {
         self.to_message()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tributary_explain::{Progress, Record};
+use tributary_incidents::{Progress, Record};
 use tributary_model::{Labels, Tenant};
 use tributary_query::span_series::{Episode, EpisodeSources};
 

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use tributary_explain::Incident;
+use tributary_incidents::Incident;
 use tributary_model::Tenant;
 
 use crate::world::{Spans, World, seconds};
@@ -130,7 +130,7 @@ async fn a_silent_edge_is_missing_data_and_a_silent_service_is_an_incident() {
                 assert_eq!(times(&world), if is_edge_silent { vec![] } else { vec![(60, None)] });
             }
         }
-        let all = tributary_explain::Period { start_ms: 0, end_ms: i64::MAX };
+        let all = tributary_incidents::Period { start_ms: 0, end_ms: i64::MAX };
         let examination = world.core.rules.progress(&Tenant::default()).examination(all);
         assert_eq!(examination.missing_data.len(), usize::from(is_edge_silent));
         assert_eq!(incidents(&world).len(), usize::from(!is_edge_silent));

@@ -1,6 +1,6 @@
 //! The alert of an incident, and the incident of an SLO's alert. No IO.
 
-use tributary_explain::{ChangeKind, Incident, IncidentState, Record};
+use tributary_incidents::{ChangeKind, Incident, IncidentState, Record};
 use tributary_model::{Labels, Naming, Tenant};
 
 use crate::cluster::incidents::INCIDENTS;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_explain::{Gap, Present, STEP_MS};
+use tributary_incidents::{Gap, Present, STEP_MS};
 use tributary_metadata::EdgeMember;
 use tributary_query::source::MAX_HOLD_MS;
 use tributary_query::span_series::Freshness;

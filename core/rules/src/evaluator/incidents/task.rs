@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info, warn};
-use tributary_explain::{Present, Priority, Progress, Reader, STEP_MS, Watcher};
+use tributary_incidents::{Present, Priority, Progress, Reader, STEP_MS, Watcher};
 use tributary_metadata::DocumentChanges;
 use tributary_model::Tenant;
 use tributary_query::source::SourceError;

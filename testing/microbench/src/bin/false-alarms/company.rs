@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::f64::consts::TAU;
 
 use tributary_bench::rng::Rng;
-use tributary_explain::{STEP_MS, Target};
+use tributary_incidents::{STEP_MS, Target};
 use tributary_model::PeerKind;
 use tributary_query::Node;
 

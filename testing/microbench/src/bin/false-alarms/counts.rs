@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use tributary_explain::{
+use tributary_incidents::{
     Aggregates, Names, Period, Query, Row, STEP_MS, Slice, Target, Targets, Totals,
 };
 use tributary_model::PeerKind;

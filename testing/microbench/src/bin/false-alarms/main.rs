@@ -12,7 +12,7 @@ use clap::{Parser, value_parser};
 use mimalloc::MiMalloc;
 use tributary_bench::cpu;
 use tributary_bench::rng::Rng;
-use tributary_explain::{Incident, Present, Progress, STEP_MS, Watcher};
+use tributary_incidents::{Incident, Present, Progress, STEP_MS, Watcher};
 
 mod company;
 mod counts;

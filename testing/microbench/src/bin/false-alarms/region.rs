@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use tributary_bench::rng::Rng;
-use tributary_explain::{STEP_MS, Totals};
+use tributary_incidents::{STEP_MS, Totals};
 
 use crate::company::{Between, Company, HOUR, MINUTE, REGIONS, draw};
 use crate::episodes::{Effect, Episode};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_explain::{Incident, STEP_MS};
+use tributary_incidents::{Incident, STEP_MS};
 
 use crate::company::{Company, DAY, HOUR, MINUTE, REGIONS};
 use crate::counts::START_MS;

@@ -49,7 +49,7 @@ impl World {
 
     async fn open(disk: MemoryDisk, bucket: Arc<InMemory>, batches: u64) -> Self {
         let table =
-            tributary_table::Options { bucket: bucket.clone(), is_folder: false, every: EVERY };
+            tributary_parquet::Options { bucket: bucket.clone(), is_folder: false, every: EVERY };
         let mut options = Options { table: Some(table), ..Options::default() };
         options.member.shards = 1;
         let clock = Arc::new(ManualClock::at_ms(40 * DAY_MS));
@@ -61,7 +61,7 @@ impl World {
     /// Lets the core update the table twice, and returns the number of files that it has written
     /// since the last call.
     pub(crate) async fn update(&mut self) -> u64 {
-        let metrics = self.core.handle().table_metrics.clone();
+        let metrics = self.core.handle().parquet_metrics.clone();
         let updates = metrics.shard_updates.get();
         timeout(3 * EVERY, Box::pin(self.core.run())).await.expect_err("the core keeps running");
         assert!(metrics.shard_updates.get() >= updates + 2);

@@ -10,8 +10,8 @@ use tributary_proto::ShardId;
 use tributary_raft::Cluster;
 use tributary_runtime::Shutdown;
 
-use crate::error::TableError;
-use crate::metrics::TableMetrics;
+use crate::error::ExportError;
+use crate::metrics::ParquetMetrics;
 use crate::options::Options;
 use crate::shard_table::ShardTable;
 
@@ -19,13 +19,13 @@ use crate::shard_table::ShardTable;
 /// another shard.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-pub struct TableService {
+pub struct ParquetService {
     pub cluster: Cluster,
     pub options: Options,
-    pub metrics: Arc<TableMetrics>,
+    pub metrics: Arc<ParquetMetrics>,
 }
 
-impl TableService {
+impl ParquetService {
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::select! {
@@ -36,7 +36,7 @@ impl TableService {
     }
 
     async fn update_forever(&self) {
-        let TableService { cluster, options, metrics } = self;
+        let ParquetService { cluster, options, metrics } = self;
         let mut due = vec![Instant::now(); cluster.store().shards().into()];
         loop {
             let mut failures = Vec::new();
@@ -50,7 +50,7 @@ impl TableService {
                         *due = began + options.every;
                         metrics.shard_updates.add(1);
                     }
-                    Err(TableError::NotLeader) => {}
+                    Err(ExportError::NotLeader) => {}
                     Err(error) => failures.push((shard, error)),
                 }
             }

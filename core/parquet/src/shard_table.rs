@@ -11,9 +11,9 @@ use tributary_store::{TimeRange, View, date};
 
 use crate::day::{Day, DayCounts};
 use crate::encoder::Encoder;
-use crate::error::TableError;
+use crate::error::ExportError;
 use crate::manifest::Manifest;
-use crate::metrics::TableMetrics;
+use crate::metrics::ParquetMetrics;
 use crate::options::Options;
 use crate::upload::Upload;
 
@@ -23,12 +23,12 @@ const GROUPS_PER_PAGE: usize = 8;
 pub(crate) struct ShardTable<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) options: &'a Options,
-    pub(crate) metrics: &'a TableMetrics,
+    pub(crate) metrics: &'a ParquetMetrics,
     pub(crate) shard: ShardId,
 }
 
 impl ShardTable<'_> {
-    pub(crate) async fn update(&self) -> Result<(), TableError> {
+    pub(crate) async fn update(&self) -> Result<(), ExportError> {
         let tenants = {
             let view = self.view()?;
             let has_groups = |tenant: &Tenant| view.layouts(tenant).next().is_some();
@@ -41,7 +41,7 @@ impl ShardTable<'_> {
     }
 
     /// The manifest is saved after the files, so it never claims more than they hold.
-    async fn update_tenant(&self, tenant: &Tenant) -> Result<(), TableError> {
+    async fn update_tenant(&self, tenant: &Tenant) -> Result<(), ExportError> {
         let bucket = &*self.options.bucket;
         let path = Path::from(format!("_manifests/{tenant}/shard-{:02}.json", self.shard.0));
         let mut manifest = Manifest::load(bucket, &path).await?;
@@ -64,7 +64,7 @@ impl ShardTable<'_> {
         tenant: &Tenant,
         start_ms: i64,
         manifest: &mut Manifest,
-    ) -> Result<(), TableError> {
+    ) -> Result<(), ExportError> {
         // Each day gets a new view, so that none keeps old data in memory and on disk for long.
         let Some(day) = Day::open(self.view()?, tenant, start_ms).await? else { return Ok(()) };
         let counts = day.counts().await?;
@@ -83,7 +83,7 @@ impl ShardTable<'_> {
         }
     }
 
-    async fn write(&self, day: &Day<'_>, path: Path) -> Result<(), TableError> {
+    async fn write(&self, day: &Day<'_>, path: Path) -> Result<(), ExportError> {
         let mut upload = Upload::new(self.options, path);
         let written = async {
             let mut encoder = Encoder::new()?;
@@ -105,16 +105,16 @@ impl ShardTable<'_> {
         written
     }
 
-    fn view(&self) -> Result<View, TableError> {
+    fn view(&self) -> Result<View, ExportError> {
         self.check_leadership()?;
         let mut views = self.cluster.store().views().into_iter();
-        views.find(|view| view.shard() == self.shard).ok_or(TableError::NotLeader)
+        views.find(|view| view.shard() == self.shard).ok_or(ExportError::NotLeader)
     }
 
-    fn check_leadership(&self) -> Result<(), TableError> {
+    fn check_leadership(&self) -> Result<(), ExportError> {
         let cluster = self.cluster;
         let leads =
             cluster.leader(self.shard) == Some(cluster.id()) && cluster.is_current(self.shard);
-        leads.then_some(()).ok_or(TableError::NotLeader)
+        leads.then_some(()).ok_or(ExportError::NotLeader)
     }
 }

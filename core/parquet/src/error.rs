@@ -5,7 +5,7 @@ use thiserror::Error;
 use tributary_disk::DiskError;
 
 #[derive(Debug, Error)]
-pub(crate) enum TableError {
+pub(crate) enum ExportError {
     #[error("this core no longer leads the shard")]
     NotLeader,
     #[error("cannot read the shard: {0}")]

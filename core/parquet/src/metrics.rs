@@ -4,7 +4,7 @@ use tributary_runtime::metrics;
 
 metrics! {
     #[derive(Default)]
-    pub struct TableMetrics {
+    pub struct ParquetMetrics {
         /// Parquet files that this core has written or replaced.
         Counter "tributary_parquet_export_files_written_total" => pub files_written;
         /// Size of the Parquet files that this core has written or replaced.

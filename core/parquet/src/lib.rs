@@ -27,9 +27,9 @@ mod service;
 mod shard_table;
 mod upload;
 
-pub use metrics::TableMetrics;
+pub use metrics::ParquetMetrics;
 pub use options::Options;
-pub use service::TableService;
+pub use service::ParquetService;
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[TableMetrics::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[ParquetMetrics::SPECS];
