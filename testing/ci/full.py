@@ -58,7 +58,7 @@ def main():
         chosen = within(options.limit, chosen, record, builds.expected_seconds)
 
     run = Run()
-    commit = describe_commit()
+    commit = run.commit
     print(f"Commit {commit}, --seed {options.seed}. The steps are:", *(step.name for step in chosen), sep="\n  ")
     if run.step("setup", setup).verdict != "PASS":
         run.finish()
@@ -210,14 +210,6 @@ def expected_seconds(step, record):
     """A step that failed may have ended early, so only the duration of a pass at the same scale counts."""
     entry = record.entries[step.name]
     return int(entry.seconds) if (entry.result, entry.scale) == ("PASS", record.scale) else 60 * step.minutes
-
-
-def describe_commit():
-    def git(*arguments):
-        return processes.run(["git", *arguments], cwd=CHECKOUT, fails=None).stdout.strip()
-
-    changes = git("status", "--porcelain", "--", ".", ":!.ci/record.tsv")
-    return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("+changes" if changes else "")
 
 
 def print_record(steps, record):

@@ -1,10 +1,13 @@
 """The gate for every change: the Rust tests, lints, the simulator, and the quick suites.
 
-A test or a suite that has passed on this machine is left out until one of its inputs changes. Without a record of such
-a pass, it runs. With warm caches and two cores the gate has to stay under 12 minutes. Slower checks belong in .ci/full.
+A test or a suite that has passed on this machine does not run again until one of its inputs changes. It is then
+listed as REUSED, with the commit at which it ran. With warm caches and two cores the gate has to stay under 12 minutes.
+Slower checks belong in .ci/full.
 """
 
 import argparse
+import collections
+import functools
 import os
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -25,13 +28,38 @@ HARNESS = "Makefile", ".ci/*", "testing/harness/*", "testing/ci/*", *(f"testing/
 
 
 class Gate(Run):
-    def __init__(self, runs_all):
+    def __init__(self, passes_path, runs_all):
         super().__init__()
         self._runs_all = runs_all
-        self._passes = Passes(builds.TARGET.parent / "passes.json")
+        self._passes = Passes(passes_path, self.commit)
+
+    def step_unless_passed(self, name, inputs, action):
+        if commit := self._passed_at(name, inputs):
+            self.add(Result(name, "REUSED", 0, reused_from=commit))
+        else:
+            self._passes.record({name: inputs}, self.step(name, action).verdict == "PASS")
+
+    def binaries_unless_passed(self, inputs, run):
+        """Adds one result for the test binaries that `run` gets, and one for each commit that has run the others."""
+        by_commit = collections.defaultdict(dict)
+        for binary in inputs:
+            by_commit[self._passed_at(binary, inputs[binary])][binary] = inputs[binary]
+        due = by_commit.pop(None, {})
+        for commit, reused in by_commit.items():
+            print(f"These test binaries have passed at {commit}, and do not run:", *reused, sep="\n  ")
+            self.add(Result(f"test ({len(reused)} of {len(inputs)} binaries)", "REUSED", 0, reused_from=commit))
+        if due:
+            result = self.step(f"test ({len(due)} of {len(inputs)} binaries)", lambda: run(due))
+            self._passes.record(due, result.verdict == "PASS")
 
     def rust_tests(self):
-        described = rust.binaries()
+        described = {}
+
+        def list_tests():
+            described.update(rust.binaries())
+            return rust.has_only_allowed_skips(described)
+
+        self.step("list of tests", list_tests)
         data = dict(self.files)
         for variable in ("PROMQLTEST_DIR", "PROMQL_GOLDEN_DIR"):
             data[variable] = variable in os.environ and file_hashes(Path(os.environ[variable]))
@@ -40,21 +68,14 @@ class Gate(Run):
             for binary, description in described.items()
             if description["testcases"]
         }
-        due = {binary: inputs[binary] for binary in inputs if self._is_due(binary, inputs[binary])}
-        print(f"{len(inputs) - len(due)} of {len(inputs)} test binaries have passed before with the same inputs.")
-        passed = not due or rust.run("-E", " | ".join(f"binary_id(={binary})" for binary in due))
-        self._passes.record(due, passed)
-        return rust.has_only_allowed_skips(described) and passed
+        self.binaries_unless_passed(inputs, rust.run_binaries)
 
     def simulator(self):
-        program = builds.provide("sim")
-        inputs = digest(self.files, only=["testing/ci/*"], programs=[program])
-        if not self._is_due("sim", inputs):
-            print("This build has passed before.")
-            return True
-        passed = command("nice", program, "--scripts", "--start=1", "--seeds=4")
-        self._passes.record({"sim": inputs}, passed)
-        return passed
+        if self.step("build sim", lambda: builds.provide("sim")).verdict == "PASS":
+            program = builds.provide("sim")
+            inputs = digest(self.files, only=["testing/ci/*"], programs=[program])
+            scripts_and_seeds = "nice", program, "--scripts", "--start=1", "--seeds=4"
+            self.step_unless_passed("sim", inputs, lambda: command(*scripts_and_seeds))
 
     def suites(self, output):
         binary = builds.provide("debug")
@@ -67,13 +88,9 @@ class Gate(Run):
             ("terraform", ["-m", "terraform and not long"], {"only": terraform}),
         ):
             inputs = digest(self.files, **{"without": [".ci/record.tsv"], **inputs})
-            if not self._is_due(name, inputs):
-                self.add(Result(name, "PASS", 0, "has passed before with the same inputs"))
-                continue
             pytest = *PYTEST, "testing", "--durations=5", *selection
             options = {"env": {"TRIBUTARY_BIN": binary}, "stdout": output, "stderr": output}
-            result = self.step(name, lambda pytest=pytest, options=options: command(*pytest, **options))
-            self._passes.record({name: inputs}, result.verdict == "PASS")
+            self.step_unless_passed(name, inputs, functools.partial(command, *pytest, **options))
 
     def is_tree_unchanged(self):
         """The test that wrote into the tree is not known, and must not be left out of the next run."""
@@ -81,14 +98,14 @@ class Gate(Run):
             self._passes.forget_all()
         return is_unchanged
 
-    def _is_due(self, name, inputs):
-        return self._runs_all or not self._passes.has_passed(name, inputs)
+    def _passed_at(self, name, inputs):
+        return None if self._runs_all else self._passes.passed_at(name, inputs)
 
 
 def main():
     parser = argparse.ArgumentParser(".ci/run", description=__doc__)
     parser.add_argument("--all", action="store_true", help="also run what has passed before")
-    gate = Gate(parser.parse_args().all)
+    gate = Gate(builds.TARGET.parent / "passes.json", parser.parse_args().all)
     for name, action in (
         ("setup", setup),
         ("build", lambda: builds.provide("tests") and builds.provide("debug")),
@@ -98,13 +115,13 @@ def main():
     gate.step("ci", lambda: command(*PYTEST, "testing", "-m", "ci"))
     gate.step("promqltest", rust.provide_conformance_data)
     gate.step("promql-golden", rust.has_golden_data)
-    gate.step("test", gate.rust_tests)
+    gate.rust_tests()
 
     # The suites mostly wait, so they run beside the steps that compute.
     with tempfile.TemporaryFile("w+") as output, ThreadPoolExecutor() as threads:
         suites = threads.submit(gate.suites, output)
         gate.step("lint", lambda: command("nice", "make", "lint"))
-        gate.step("sim", gate.simulator)
+        gate.simulator()
         suites.result()
         output.seek(0)
         print(f"\n== the output of the suites\n{output.read()}")

@@ -1,4 +1,4 @@
-"""The gate's record of what has passed on this machine, and with which inputs."""
+"""The gate's record of what has passed on this machine, with which inputs, and at which commit."""
 
 import fnmatch
 import hashlib
@@ -8,22 +8,29 @@ import threading
 
 
 class Passes:
-    def __init__(self, path):
+    def __init__(self, path, commit):
+        """New passes are recorded with `commit`."""
         self._path = path
+        self._commit = commit
         self._lock = threading.Lock()
         try:
-            self._inputs = json.loads(path.read_text())
+            self._passes = json.loads(path.read_text())
         except (FileNotFoundError, ValueError):
-            self._inputs = {}
+            self._passes = {}
 
-    def has_passed(self, name, inputs):
-        return self._inputs.get(name) == inputs
+    def passed_at(self, name, inputs):
+        """The commit at which `name` has passed with these inputs, or None."""
+        match self._passes.get(name):
+            case {"inputs": earlier, "commit": commit} if earlier == inputs:
+                return commit
+        return None
 
     def record(self, inputs_by_name, passed):
         """A failure also cancels an earlier pass with the same inputs."""
         with self._lock:
-            self._inputs |= {name: inputs if passed else None for name, inputs in inputs_by_name.items()}
-            self._path.write_text(json.dumps(self._inputs, indent=1))
+            for name, inputs in inputs_by_name.items():
+                self._passes[name] = {"inputs": inputs, "commit": self._commit} if passed else None
+            self._path.write_text(json.dumps(self._passes, indent=1))
 
     def forget_all(self):
         self._path.unlink(missing_ok=True)

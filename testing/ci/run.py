@@ -1,5 +1,6 @@
 """Runs steps, says how long each took, and checks that none wrote into the tree."""
 
+import collections
 import hashlib
 import json
 import os
@@ -11,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testing import skips
+from testing.ci import commits
 from testing.harness import ROOT, processes
 
 CHECKOUT = Path(os.environ.get("TRIBUTARY_CHECKOUT", ROOT))
@@ -28,11 +30,15 @@ class Skipped(Exception):
 class Result:
     name: str
     verdict: str
+    """PASS or FAIL if the step has run, REUSED if an earlier pass stands for it, and otherwise SKIP."""
     seconds: int
     note: str = ""
+    reused_from: str = ""
+    """The commit at which a reused step has run."""
 
     def __str__(self):
-        return f"{self.verdict:4}  {self.seconds:4} s  {self.name}{self.note and ': '}{self.note}"
+        note = f"passed at {self.reused_from} with the same inputs" if self.reused_from else self.note
+        return f"{self.verdict:6}  {self.seconds:4} s  {self.name}{note and ': '}{note}"
 
 
 class Run:
@@ -41,6 +47,7 @@ class Run:
     def __init__(self):
         processes.end_all_on_interrupt()
         self.results = []
+        self.commit = commits.describe(CHECKOUT)
         self.files = file_hashes()
         self._began = time.monotonic()
 
@@ -71,16 +78,23 @@ class Run:
     def finish(self):
         self.step("tree", self.is_tree_unchanged)
         print("", *self.results, sep="\n")
-        verdicts = [result.verdict for result in self.results]
         print("took {} min {} s".format(*divmod(round(self.seconds()), 60)))
-        print(f"{verdicts.count('PASS')} passed, {verdicts.count('FAIL')} failed, {verdicts.count('SKIP')} skipped")
-        sys.exit("FAIL" in verdicts)
+        print(summary(self.results))
+        sys.exit(any(result.verdict == "FAIL" for result in self.results))
 
     def is_tree_unchanged(self):
         changed = {name for name, _ in self.files.items() ^ file_hashes().items()}
         for name in sorted(changed):
             print(f"The run has changed {name}.")
         return not changed
+
+
+def summary(results):
+    """The last line of a run, such as "7 passed, 2 reused from 1a2b3c4d, 0 failed, 0 skipped"."""
+    count = collections.Counter(result.verdict for result in results)
+    earlier = " and ".join(sorted({result.reused_from for result in results if result.reused_from}))
+    reused = f"{count['REUSED']} reused from {earlier}" if earlier else "0 reused"
+    return f"{count['PASS']} passed, {reused}, {count['FAIL']} failed, {count['SKIP']} skipped"
 
 
 def command(*words, env=None, **options):

@@ -47,6 +47,10 @@ def has_only_allowed_skips(described):
     return not ignored
 
 
+def run_binaries(ids):
+    return run("-E", " | ".join(f"binary_id(={binary})" for binary in ids))
+
+
 def run(*arguments, **env):
     """Runs tests, and prints the slowest ones from a JUnit report outside the tree."""
     folder = builds.TARGET / "nextest"
