@@ -1,8 +1,8 @@
 """All checks that are too slow for .ci/run. Several need root.
 
 Without arguments, all steps run. A name selects a step, and the steps below it: `clients` includes `clients/kafka`. The
-programs that the chosen steps need are built first, each once. .ci/record.tsv gets each step's commit, seed, duration
-and result: commit it.
+programs that the chosen steps need are built first, each once. Each step's result is recorded in the cache folder, with
+its commit, seed and duration.
 """
 
 import argparse
@@ -13,13 +13,14 @@ import re
 import sys
 import tempfile
 import time
+import tomllib
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 from testing import builds
-from testing.ci import rust
-from testing.ci.record import Entry, Record
+from testing.ci import commits, rust
+from testing.ci.record import NEVER, Entry, Record
 from testing.ci.run import CHECKOUT, PYTEST, Result, Run, Skipped, command, setup
 from testing.harness import ROOT, processes, write_file
 
@@ -30,7 +31,7 @@ IN_THE_RELEASE = "machines/arm64"
 # These suites take so long that each of their files is a step.
 BY_FILE = "clients", "machines"
 # How long a step of a suite takes, until the record says it.
-MINUTES = {"chaos": 15, "kubernetes": 20, "backup": 8, "causes": 8, "fuzz": 5}
+MINUTES = tomllib.loads((ROOT / ".ci/minutes.toml").read_text())
 USUAL_MINUTES = 4
 # The folder in which cargo-deny looks for RustSec's database. It derives the name from the database's URL.
 RUSTSEC_FOLDER = "advisory-db-3157b0e258782691"
@@ -48,18 +49,17 @@ class Step:
 def main():
     options = parse_arguments()
     steps = [*rust_steps(options), *suite_steps(options)]
-    record = Record(CHECKOUT / ".ci/record.tsv", [step.name for step in steps], options.scale)
+    record = Record(builds.TARGET.parent / "record.tsv", [step.name for step in steps], options.scale)
     if options.groups:
         return print(json.dumps(list(dict.fromkeys(step.name.split("/")[0] for step in steps))))
     chosen = select(steps, options.names)
     if options.list:
         return print_record(longest_waiting_first(chosen, record), record)
     if options.limit:
-        chosen = within(options.limit, chosen, record, builds.expected_seconds)
+        chosen = within(options.limit, chosen, record, builds.expected_seconds, options.part)
 
     run = Run()
-    commit = run.commit
-    print(f"Commit {commit}, --seed {options.seed}. The steps are:", *(step.name for step in chosen), sep="\n  ")
+    print(f"Commit {run.commit}, --seed {options.seed}. The steps are:", *(step.name for step in chosen), sep="\n  ")
     if run.step("setup", setup).verdict != "PASS":
         run.finish()
     run.step("promqltest", rust.provide_conformance_data)
@@ -77,9 +77,9 @@ def main():
             result = run.add(Result(step.name, "FAIL", 0, "a build has failed"))
         ended = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         record.put(
-            step.name, Entry(result.verdict, ended, commit, str(options.seed), record.scale, str(result.seconds))
+            step.name, Entry(result.verdict, ended, run.commit, str(options.seed), record.scale, str(result.seconds))
         )
-    print_what_is_left(steps, record, options.limit)
+    print_what_is_left(steps, record, options.limit, run.commit)
     run.finish()
 
 
@@ -92,6 +92,13 @@ def parse_arguments():
         type=duration_seconds,
         metavar="TIME",
         help="run the steps that have waited longest and are expected to end in this time, such as 30m or 2h",
+    )
+    parser.add_argument(
+        "--part",
+        type=int,
+        default=int(time.time()) // 86400,
+        help="with --for: the steps that have not run on this machine are divided into parts, and this one comes "
+        "first. The number wraps around, and by default rises each day",
     )
     parser.add_argument("--list", action="store_true", help="print the record, beginning with what has waited longest")
     parser.add_argument("--groups", action="store_true", help="print names that select all steps, for a job matrix")
@@ -119,12 +126,12 @@ def rust_steps(options):
     return [
         Step("lint", (), 8, lambda: command("make", "lint-all")),
         Step("advisories", (), 0.5, advisories),
-        Step("test", ("tests",), 12, lambda: rust.run("--profile=full", TEST_SCALE=str(4 * options.scale))),
-        Step("histories", ("tests",), 8, histories),
+        Step("test", ("tests",), 23, lambda: rust.run("--profile=full", TEST_SCALE=str(4 * options.scale))),
+        Step("histories", ("tests",), 21, histories),
         # From 16 seeds on, the simulator also checks that they reach the rare paths.
-        Step("sim/rare-paths", ("sim",), 3, simulator("--start=1", "--seeds=16")),
-        Step("sim/seeds", ("sim",), minutes + 2, simulator(*fresh_seeds)),
-        Step("sim/bugs", ("sim",), 6, simulator("--time=10m", "--bugs", "--start=1")),
+        Step("sim/rare-paths", ("sim",), 5, simulator("--start=1", "--seeds=16")),
+        Step("sim/seeds", ("sim",), minutes + 3, simulator(*fresh_seeds)),
+        Step("sim/bugs", ("sim",), 7, simulator("--time=10m", "--bugs", "--start=1")),
     ]
 
 
@@ -174,7 +181,7 @@ def suite_step(name, tests, options):
     arguments = [f"--seed={options.seed}", f"--scale={options.scale}", *(f"testing/{test['id']}" for test in tests)]
     if name == "e2e":
         arguments.append("-n4")
-    minutes = tests[0]["long_minutes"] or MINUTES.get(name, USUAL_MINUTES)
+    minutes = MINUTES.get(name) or tests[0]["long_minutes"] or USUAL_MINUTES
     return Step(name, needs, minutes, lambda: command(*PYTEST, *arguments, env=builds.variables(needs)))
 
 
@@ -192,11 +199,26 @@ def longest_waiting_first(steps, record):
     return sorted(steps, key=lambda step: record.entries[step.name].ended)
 
 
-def within(limit, steps, record, build_seconds):
-    """The steps that have waited longest, and that fit into `limit` seconds together with their builds."""
+def within(limit, steps, record, build_seconds, part=0):
+    """The steps that have waited longest, and that fit into `limit` seconds together with their builds.
+
+    On a new machine all steps have waited equally long. So those that have never run are divided into parts that fit,
+    and runs with consecutive numbers in `part` reach all of them without sharing a record.
+    """
+    never_run = [step for step in steps if record.entries[step.name].ended == NEVER]
+    parts = []
+    while fitting := first_that_fit(limit, never_run, record, build_seconds):
+        parts.append(fitting)
+        never_run = [step for step in never_run if step not in fitting]
+    first = parts[part % len(parts)] if parts else []
+    others = [step for step in longest_waiting_first(steps, record) if step not in first]
+    return first_that_fit(limit, first + others, record, build_seconds)
+
+
+def first_that_fit(limit, steps, record, build_seconds):
     chosen = []
     built = set()
-    for step in longest_waiting_first(steps, record):
+    for step in steps:
         missing = set(builds.with_predecessors(step.needs)) - built
         seconds = expected_seconds(step, record) + sum(map(build_seconds, missing))
         if seconds <= limit:
@@ -216,13 +238,19 @@ def print_record(steps, record):
     for step in steps:
         entry = record.entries[step.name]
         minutes = expected_seconds(step, record) / 60
-        print(f"{entry.result:4}  {entry.ended:20}  {entry.commit:16}  {minutes:3.0f} min  {step.name}")
+        age = NEVER if entry.commit == NEVER else commits.age(CHECKOUT, entry.commit)
+        last_run = f"{entry.result:4}  {entry.ended:20}  {entry.commit:16}  {age:16}  seed {entry.seed:10}"
+        print(f"{last_run}  {minutes:3.0f} min  {step.name}")
 
 
-def print_what_is_left(steps, record, limit):
-    left = [step for step in steps if record.entries[step.name].result not in ("PASS", "SKIP")]
-    print(f"\n== {len(left)} of {len(steps)} steps have failed or never run")
-    print_record(left, record)
+def print_what_is_left(steps, record, limit, commit):
+    passed_at = [entry.commit for entry in record.entries.values() if entry.result == "PASS"]
+    current = passed_at.count(commit)
+    older = len(passed_at) - current
+    print(f"\n== Of {len(steps)} steps, {current} have passed at {commit}, and {older} at other commits")
+    if left := [step for step in steps if record.entries[step.name].result != "PASS"]:
+        print("These have failed, were skipped, or have not run on this machine:")
+        print_record(left, record)
     if limit and (large := [step.name for step in steps if not within(limit, [step], record, builds.expected_seconds)]):
         print("\nWith their builds, these steps take longer than the limit. Run them by name:", *large, sep="\n  ")
 

@@ -20,7 +20,7 @@ from testing.ci.run import PYTEST, Result, Run, command, file_hashes, setup
 
 # Files that no test reads while it runs. Those that are compiled into a program count through that program.
 FOR_DEVELOPERS = "docs/decisions/*", "docs/performance.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"
-UNREAD = *FOR_DEVELOPERS, "*.rs", ".ci/record.tsv", ".github/*"
+UNREAD = *FOR_DEVELOPERS, "*.rs", ".github/*"
 UNREAD_BY_RUST = *UNREAD, "*.py", "terraform/*", "README.md"
 # What all suites depend on.
 SHARED = "builds.py", "conftest.py", "skips.py", "pyproject.toml", "requirements.txt"
@@ -87,7 +87,7 @@ class Gate(Run):
             ("web-sources", ["-m", "web", "-k", "not browser"], {"only": web}),
             ("terraform", ["-m", "terraform and not long"], {"only": terraform}),
         ):
-            inputs = digest(self.files, **{"without": [".ci/record.tsv"], **inputs})
+            inputs = digest(self.files, **inputs)
             pytest = *PYTEST, "testing", "--durations=5", *selection
             options = {"env": {"TRIBUTARY_BIN": binary}, "stdout": output, "stderr": output}
             self.step_unless_passed(name, inputs, functools.partial(command, *pytest, **options))

@@ -1,4 +1,4 @@
-"""The last result of each step of `.ci/full`. The file is committed, so that the next run can be on another machine."""
+"""The last result of each step of `.ci/full` on this machine."""
 
 import csv
 from typing import NamedTuple

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from testing.ci import full
+from testing.ci import commits, full
 from testing.ci.record import Entry, Record
 from testing.harness import ROOT, processes, write_file
 
@@ -21,8 +21,8 @@ def passed(day, minutes):
     return Entry("PASS", f"2026-12-{day:02}T00:00:00Z", "abc", "1", "2", str(minutes * MINUTE))
 
 
-def chosen(minutes, steps, record, build_minutes=0):
-    return [step.name for step in full.within(minutes * MINUTE, steps, record, lambda _: build_minutes * MINUTE)]
+def chosen(minutes, steps, record, build_minutes=0, part=0):
+    return [step.name for step in full.within(minutes * MINUTE, steps, record, lambda _: build_minutes * MINUTE, part)]
 
 
 @pytest.fixture
@@ -45,6 +45,37 @@ def test_limited_runs_reach_every_step_in_turn(tmp_path):
         record.put(name, passed(day, 20))
         ran.append(name)
     assert ran == ["a", "b", "c", "a"]
+
+
+def test_machines_without_a_record_reach_every_step_with_consecutive_parts(record):
+    steps = [step("a", 10, "sim"), step("b", 20, "tests"), step("c", 10, "sim")]
+    runs = [chosen(30, steps, record, build_minutes=8, part=day) for day in range(20_000, 20_003)]
+    assert runs == [["a", "c"], ["b"], ["a", "c"]]
+
+
+def test_a_second_run_on_a_machine_goes_on_with_other_steps(record):
+    steps = [step(name, 20) for name in "abc"]
+    assert chosen(30, steps, record, part=1) == ["b"]
+    record.put("b", passed(1, 20))
+    assert chosen(30, steps, record, part=1) == ["c"]
+
+
+def test_the_age_of_a_result_is_counted_in_commits(tmp_path):
+    def git(*arguments):
+        processes.run(["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments], cwd=tmp_path)
+
+    def commit(message):
+        git("commit", "--allow-empty", "--no-gpg-sign", "-m", message)
+        return commits.describe(tmp_path)
+
+    git("init")
+    first, second, third, dropped = map(commit, ["first", "second", "third", "dropped"])
+    git("reset", "HEAD~")
+    write_file(tmp_path, "new.rs", "")
+    changed = commits.describe(tmp_path)
+    assert changed == f"{third}+changes"
+    ages = [commits.age(tmp_path, described) for described in (first, second, changed, dropped, "unknown")]
+    assert ages == ["2 commits old", "1 commit old", "HEAD", "not an ancestor", "not an ancestor"]
 
 
 def test_a_build_counts_once_and_a_step_that_is_too_long_holds_up_no_other(record):
