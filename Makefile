@@ -71,15 +71,16 @@ test: ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of
 	    then cargo nextest run --config-file .ci/nextest.toml $(CARGO_FLAGS) $(CRATES) --no-fail-fast $(ARGS); \
 	    else cargo test $(CARGO_FLAGS) $(CRATES) --tests --no-fail-fast $(ARGS); fi
 
-lint: ## check formatting, dependencies, Python and shell scripts, and the product with clippy
+lint: ## check formatting, dependencies, Python and shell scripts, and the product with clippy; FEATURES= leaves Kafka out
 	@.ci/setup; .ci/setup lint; $(WITH_ENV); cargo fmt --all -- --check
 	@$(WITH_ENV); "$$TRIBUTARY_PYTHON" -m ruff check --no-cache; "$$TRIBUTARY_PYTHON" -m ruff format --no-cache --check
 	@shellcheck -x .ci/run .ci/full .ci/setup .ci/in-copy .ci/rustc deploy/install.sh deploy/dist/compile deploy/dist/package/*.sh
 	@$(WITH_ENV); cargo deny $(CARGO_FLAGS) check --config .ci/deny.toml bans licenses sources; cargo machete
 	@$(WITH_ENV); "$$TRIBUTARY_PYTHON" -m testing.ci.features $(OPTIMISED)
-	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) -p tributary-node -- -D warnings
+	@$(if $(filter kafka,$(FEATURES)),.ci/setup kafka;) $(WITH_ENV); \
+	    cargo clippy $(CARGO_FLAGS) -p tributary-node --features "$(FEATURES)" -- -D warnings
 
-lint-all: lint ## also check tests, tools, Kafka and the simulator with clippy, and the links in doc comments
+lint-all: lint ## also check tests, tools and the simulator with clippy, and the links in doc comments
 	@.ci/setup kafka; $(WITH_ENV); cargo clippy $(CARGO_FLAGS) $(CRATES) --all-targets --features tributary-node/kafka -- -D warnings
 	@$(WITH_ENV); sim_cargo clippy $(CARGO_FLAGS) -p tributary-sim --all-targets -- -D warnings
 	@$(WITH_ENV); cargo doc $(CARGO_FLAGS) $(CRATES) --no-deps --document-private-items

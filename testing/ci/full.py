@@ -25,7 +25,7 @@ from testing.ci.run import CHECKOUT, PYTEST, Result, Run, Skipped, command, setu
 from testing.harness import ROOT, processes, write_file
 
 # The gate runs these suites whenever their inputs change.
-IN_THE_GATE = "web", "terraform", "ci"
+IN_THE_GATE = "web", "terraform", "helm", "ci"
 # Only the release workflow builds for arm64, and it runs this test.
 IN_THE_RELEASE = "machines/arm64"
 # These suites take so long that each of their files is a step.

@@ -81,11 +81,14 @@ class Gate(Run):
         binary = builds.provide("debug")
         web = [*HARNESS, "node/web/*", "testing/suites/web/*"]
         terraform = [*HARNESS, "terraform/*", "deploy/*", "testing/suites/terraform/*"]
+        # The chart links to the dashboards, which lie beside it.
+        helm = [*HARNESS, "deploy/*", "testing/suites/helm/*"]
         for name, selection, inputs in (
             ("e2e", ["-m", "e2e and not long", "-n4"], {"without": [*UNREAD, "terraform/*"], "programs": [binary]}),
             ("web-browser", ["-m", "web", "-k", "browser"], {"only": web, "programs": [binary]}),
             ("web-sources", ["-m", "web", "-k", "not browser"], {"only": web}),
             ("terraform", ["-m", "terraform and not long"], {"only": terraform}),
+            ("helm", ["-m", "helm"], {"only": helm}),
         ):
             inputs = digest(self.files, **inputs)
             pytest = *PYTEST, "testing", "--durations=5", *selection
@@ -120,7 +123,8 @@ def main():
     # The suites mostly wait, so they run beside the steps that compute.
     with tempfile.TemporaryFile("w+") as output, ThreadPoolExecutor() as threads:
         suites = threads.submit(gate.suites, output)
-        gate.step("lint", lambda: command("nice", "make", "lint"))
+        # Any crate below Kafka's binding can break it, so Cargo decides when it has to be compiled again.
+        gate.step("lint, with Kafka's binding", lambda: command("nice", "make", "lint", "FEATURES=kafka"))
         gate.simulator()
         suites.result()
         output.seek(0)

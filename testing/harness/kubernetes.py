@@ -19,6 +19,8 @@ from testing.harness.server import ctl_successes, default_binary
 from testing.harness.waiting import eventually
 
 CHART, SCRIPT = ROOT / "deploy/helm", Path(__file__).with_suffix(".sh")
+# The files of values with which the chart is checked, by their names.
+VALUES = {"defaults": "/dev/null"} | {path.stem: path for path in sorted(CHART.glob("examples/*.yaml"))}
 OPERATOR_KEY, TENANT_KEY = "an-operator-key-that-only-tests-use", "a-tenant-key-that-only-tests-use"
 WAIT_SECONDS = 240
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from testing.harness import ROOT, processes, write_file
 
+HELM = "4.2.0"
 NFPM = "2.45.2"
 OTEL_CLI = "0.4.5"
 
@@ -77,6 +78,20 @@ def go_program(name, module, version, package=""):
 
 def nfpm():
     return go_program("nfpm", "github.com/goreleaser/nfpm/v2", NFPM, "cmd/nfpm")
+
+
+def conda_program(name, package, version):
+    """A program on the path, or else that of a package from conda-forge."""
+
+    def install(home):
+        assert shutil.which("micromamba"), f"Install {name}, or micromamba."
+        run([*"micromamba create -y -q -c conda-forge -p".split(), home / "conda", f"{package}={version}"])
+
+    return shutil.which(name) or installed(f"{name}-{version}", install) / "conda/bin" / name
+
+
+def helm():
+    return conda_program("helm", "kubernetes-helm", HELM)
 
 
 def node_modules(name, packages):

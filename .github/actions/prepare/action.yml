@@ -9,7 +9,7 @@ runs:
       run: |
         . .ci/env
         rustup toolchain install "$TRIBUTARY_RUST" --profile minimal --component clippy,rustfmt
-    # tflint, MinIO and the cargo commands come from conda-forge.
+    # tflint, Helm, MinIO and the cargo commands come from conda-forge.
     - uses: mamba-org/setup-micromamba@v2
       with:
         micromamba-binary-path: /usr/local/bin/micromamba

@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 
 import pytest
 
@@ -25,12 +24,7 @@ def test_files_are_formatted(tree):
 
 
 def test_tflint_has_no_findings(tree):
-    create = "micromamba create -y -q -c conda-forge tflint=0.62.1 -p".split()
-    tflint = shutil.which("tflint")
-    tflint = (
-        tflint
-        or tools.installed("tflint-0.62.1", lambda home: tools.run([*create, home / "conda"])) / "conda/bin/tflint"
-    )
+    tflint = tools.conda_program("tflint", "tflint", "0.62.1")
     processes.run([tflint, "--recursive", "--call-module-type=none"], cwd=tree)
 
 
