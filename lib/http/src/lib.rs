@@ -1,6 +1,5 @@
-//! The HTTP server that all ports but the OTLP ones use: it accepts connections, limits them, and
-//! shuts down in bounded time. Each port declares its [`Routes`], and a [`Guard`] checks their
-//! permissions.
+//! The HTTP server that all ports but the OTLP ones use. Each port declares its [`Routes`], and a
+//! [`Guard`] checks their permissions.
 
 mod escape_request;
 mod guard;

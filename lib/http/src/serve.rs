@@ -1,10 +1,8 @@
 //! Serves one router on several listeners.
 //!
-//! On shutdown the server accepts no more connections and closes idle ones at once. Running
-//! requests may finish within a grace period; then their connections are closed too, so that no
-//! client can keep the process alive. When `serve` returns, all connections are closed.
-//!
-//! When all connections are taken, one is closed to make room: see [`ConnectionSlots`].
+//! The [`accept_loop()`] limits the connections, and makes their TLS handshakes. When all are taken,
+//! one is closed for a new one, even if it has a request in progress. On shutdown, idle connections
+//! are closed at once, and running requests may finish within a grace period.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,21 +11,20 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::Extensions;
 use futures::future::BoxFuture;
-use futures::future::select_all;
 use hyper::Request;
-use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{JoinSet, yield_now};
-use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
-use tributary_access::{ConnectionActivity, ConnectionSlots, Evictable};
-use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
+use tokio::net::TcpListener;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+use tracing::debug;
+use tributary_access::{ConnectionActivity, Evictable};
+use tributary_link::tcp::{
+    AcceptOptions, Alpn, ConnectionService, Incoming, Port, Stream, TlsPolicy, accept_loop,
+};
 use tributary_runtime::Shutdown;
 
 use crate::escape_request::EscapeRequest;
@@ -77,6 +74,13 @@ impl Default for Options {
     }
 }
 
+/// The handler of all connections of a port.
+struct Server {
+    router: Router,
+    options: Options,
+    shutdown: Shutdown,
+}
+
 /// The handler of one connection.
 struct Client {
     router: Router,
@@ -96,93 +100,36 @@ pub fn serve(
     options: Options,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let permits = Arc::new(Semaphore::new(options.max_connections));
-        let tls = TlsAcceptor::new(
-            &options.tls,
-            if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Both },
-        );
-        let mut connections = JoinSet::new();
-        let slots = ConnectionSlots::new();
-        loop {
-            tokio::select! {
-                () = shutdown.requested() => break,
-                Some(ended) = connections.join_next() => log_panic(ended),
-                (stream, address, permit) = accept(&listeners, &permits) => {
-                    if permits.available_permits() == 0 {
-                        slots.evict(Evictable::All);
-                    }
-                    let slot = slots.add();
-                    let client = Client { router: router.clone(), activity: slot.activity(), address };
-                    let connection = handle_connection(stream, tls.clone(), client, options.clone(), shutdown.clone());
-                    connections.spawn(async move {
-                        tokio::select! {
-                            biased;
-                            () = slot.evicted() => {}
-                            () = connection => {}
-                        }
-                        drop(slot);
-                        drop(permit);
-                    });
-                }
-            }
-        }
-        drop(listeners);
-        let drained = async {
-            while let Some(ended) = connections.join_next().await {
-                log_panic(ended);
-            }
-        };
-        if timeout(options.grace, drained).await.is_err() {
-            warn!(
-                connections = connections.len(),
-                "closing connections whose requests did not finish in time"
-            );
-            connections.shutdown().await;
-        }
-    })
+    let accept_options = AcceptOptions {
+        tls: options.tls.clone(),
+        max_connections: options.max_connections,
+        evictable: Evictable::All,
+        handshake_timeout: options.header_timeout,
+        grace: options.grace,
+    };
+    let alpn = if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Both };
+    let service = Server { router, options, shutdown: shutdown.clone() };
+    Box::pin(accept_loop(vec![Port { listeners, alpn, service }], accept_options, shutdown))
 }
 
-/// Waits for a permit, and then for the next connection on any listener.
-async fn accept(
-    listeners: &[TcpListener],
-    permits: &Arc<Semaphore>,
-) -> (TcpStream, IpAddr, OwnedSemaphorePermit) {
-    let permit = permits.clone().acquire_owned().await.expect("never closed");
-    loop {
-        if listeners.is_empty() {
-            std::future::pending::<()>().await;
-        }
-        let each = listeners.iter().map(|listener| Box::pin(listener.accept()));
-        match select_all(each).await.0 {
-            Ok((stream, peer)) => return (stream, peer.ip().to_canonical(), permit),
-            Err(error) => {
-                // Probably out of file descriptors. Wait, to avoid a busy loop.
-                warn!(%error, "cannot accept a connection");
-                sleep(Duration::from_millis(100)).await;
-            }
+impl ConnectionService for Server {
+    type Grant = ();
+
+    async fn admit(&self) {}
+
+    async fn serve(&self, incoming: Incoming, (): ()) {
+        let address = incoming.peer.ip().to_canonical();
+        let Ok((stream, slot)) = incoming.handshake().await else { return };
+        let client = Client { router: self.router.clone(), activity: slot.activity(), address };
+        tokio::select! {
+            biased;
+            () = slot.evicted() => {}
+            () = handle_connection(stream, client, &self.options, self.shutdown.clone()) => {}
         }
     }
 }
 
-async fn handle_connection(
-    stream: TcpStream,
-    tls: TlsAcceptor,
-    client: Client,
-    options: Options,
-    shutdown: Shutdown,
-) {
-    // Responses are written at once, so Nagle's algorithm would only delay them.
-    let _ = stream.set_nodelay(true);
-    let accepted = tokio::select! {
-        accepted = timeout(options.header_timeout, Box::pin(tls.accept(stream))) => accepted,
-        () = shutdown.requested() => return,
-    };
-    let stream = match accepted.unwrap_or_else(|late| Err(late.into())) {
-        Ok(stream) => stream,
-        Err(error) => return debug!(%error, "a TLS handshake has failed"),
-    };
-    client.activity.set_certificate(tls.principal(&stream));
+async fn handle_connection(stream: Stream, client: Client, options: &Options, shutdown: Shutdown) {
     let protocol = if stream.is_tls_with_http1() { Protocol::Http1 } else { options.protocol };
     let stream = WriteTimeout::new(stream, options.write_timeout);
     let builder = Builder::new(TokioExecutor::new());
@@ -207,7 +154,7 @@ async fn converse(
     shutdown: Shutdown,
 ) {
     let router = TowerToHyperService::new(router);
-    let service = service_fn(move |mut request: Request<Incoming>| {
+    let service = service_fn(move |mut request: Request<hyper::body::Incoming>| {
         let activity = activity.clone();
         let is_pipelined = activity.idle_since().elapsed() < PIPELINED_WITHIN;
         let mut in_progress = activity.guard();
@@ -239,20 +186,13 @@ async fn converse(
     }
 }
 
-fn log_panic(ended: Result<(), tokio::task::JoinError>) {
-    if let Err(error) = ended
-        && error.is_panic()
-    {
-        warn!(%error, "the task of a connection panicked");
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use axum::Extension;
     use axum::extract::Path;
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
     use tokio::sync::{Notify, watch};
     use tokio::time::Instant;
     use tributary_model::Tenant;

@@ -11,7 +11,7 @@
 //! certificate of the same CA ([`pki`]), which names them, so that no node can speak for another.
 //!
 //! The caller passes in the QUIC endpoint, so that the simulator can use its own network. `tcp` has
-//! TLS for the other ports.
+//! the accept loop and TLS for the other ports.
 
 mod budget;
 mod client;

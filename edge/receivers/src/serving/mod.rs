@@ -22,10 +22,8 @@ use std::sync::Arc;
 
 use export::ExportHandler;
 use futures::future::BoxFuture;
-use futures::future::join_all;
 pub use options::{Cors, Limits, MIN_FLOW_CONTROL_BYTES, Options, Timeouts};
 pub use remote_write::{WRITE_PATHS, WriteHandler};
-use server::{ConnectionLimiter, Port};
 use service::Service;
 use tokio::net::TcpListener;
 use tributary_runtime::Shutdown;
@@ -90,23 +88,9 @@ impl Receivers {
     /// Serves requests until `shutdown` is requested, then waits for requests in progress, at most
     /// for [`Timeouts::grace`]. The consumer must run until this returns.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let metrics = self.export_handler.context.metrics.clone();
-            let limiter = Arc::new(ConnectionLimiter::new(self.options.limits, metrics));
-            let service = Arc::new(Service::new(
-                &self.options,
-                self.export_handler,
-                self.write_handler,
-                shutdown,
-            ));
-            let Listeners { grpc, http } = self.listeners;
-            let grpc = grpc.into_iter().map(|listener| (listener, Port::Grpc));
-            let http = http.into_iter().map(|listener| (listener, Port::Http));
-            let serving = grpc.chain(http).map(|(listener, port)| {
-                server::serve(listener, port, service.clone(), limiter.clone())
-            });
-            join_all(serving).await;
-        })
+        let Receivers { options, listeners, export_handler, write_handler } = self;
+        let service = Service::new(&options, export_handler, write_handler, shutdown);
+        Box::pin(server::serve(listeners, options, service))
     }
 }
 

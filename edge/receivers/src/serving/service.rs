@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use tributary_access::ConnectionActivity;
-use tributary_link::tcp::TlsPolicy;
 use tributary_runtime::Shutdown;
 
 use super::cors::CorsRules;
@@ -20,7 +19,6 @@ use crate::metrics::ReceiverMetrics;
 pub(crate) struct Service {
     pub(crate) export_handler: ExportHandler,
     pub(crate) write_handler: Option<WriteHandler>,
-    pub(crate) tls: TlsPolicy,
     pub(crate) timeouts: Timeouts,
     pub(crate) cors: Option<Arc<CorsRules>>,
     pub(crate) shutdown: Shutdown,
@@ -44,7 +42,6 @@ impl Service {
         Service {
             export_handler,
             write_handler,
-            tls: options.tls.clone(),
             timeouts: options.timeouts,
             cors: options.cors.as_ref().map(CorsRules::new).map(Arc::new),
             shutdown,

@@ -1,9 +1,13 @@
-//! TLS on the TCP ports. Only the server shows a certificate.
+//! The TCP ports: their [`accept_loop()`], and TLS for servers and clients.
 
+mod accept_loop;
 mod client;
 mod client_certificates;
+mod incoming;
 mod server;
 
+pub use accept_loop::{AcceptOptions, ConnectionService, Port, accept_loop};
 pub use client::{ServerCertificate, client_config, connect, verifier};
 pub use client_certificates::ClientCertificates;
+pub use incoming::{HandshakeError, Incoming};
 pub use server::{Alpn, Stream, TlsAcceptor, TlsPolicy};

@@ -89,7 +89,7 @@ impl TlsAcceptor {
     }
 
     /// The rights of the certificate that the client of an accepted connection has presented.
-    pub fn principal(&self, stream: &Stream) -> Option<Principal> {
+    pub(super) fn principal(&self, stream: &Stream) -> Option<Principal> {
         let Stream::Tls(tls) = stream else { return None };
         self.clients.as_ref()?.principal(tls.get_ref().1.peer_certificates()?.first()?)
     }
