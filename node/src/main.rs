@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tributary_bucket::BucketUrl;
 use tributary_config::{Config, Format, Role};
 use tributary_core::CoreError;
@@ -18,6 +17,7 @@ use tributary_model::rfc3339;
 use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, kafka, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
+use tributary_platform::{max_open_files, set_open_files_limit};
 use tributary_runtime::{Clock, SystemClock};
 
 type ExitCode = u8;
@@ -394,8 +394,7 @@ fn run<F: Future<Output = Result<()>>>(
 /// Lets the process open as many files as the system allows it. The usual soft limit of 1,024 is
 /// too low for 64 shards.
 fn raise_file_limit() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+    if let Err(error) = set_open_files_limit(max_open_files()) {
         tracing::debug!(%error, "the limit of open files stays as it is");
     }
 }

@@ -16,14 +16,14 @@ pub struct Workers(Option<Handle>);
 impl Workers {
     /// Starts threads that last as long as the process: a connection to another core that their
     /// work has opened is needed after it. With a `nice` value above 0, they get less of a busy
-    /// processor than other threads.
+    /// processor than other threads, on Linux.
     pub fn start(name: &str, threads: usize, nice: i32) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .thread_name(name)
             .worker_threads(threads)
             .max_blocking_threads(64)
             .thread_keep_alive(tributary_memory::IDLE_THREAD_LIFETIME)
-            .on_thread_start(move || lower_priority(nice))
+            .on_thread_start(move || tributary_platform::lower_thread_priority(nice))
             .on_thread_park(tributary_memory::release_thread_pages)
             .enable_all()
             .build()?;
@@ -44,13 +44,6 @@ impl Workers {
             // The runtime is shutting down.
             Err(_) => std::future::pending().await,
         }
-    }
-}
-
-/// Only Linux has a priority for each thread. If the call fails, the thread keeps its priority.
-fn lower_priority(nice: i32) {
-    if cfg!(target_os = "linux") && nice > 0 {
-        let _ = rustix::process::setpriority_process(None, nice);
     }
 }
 

@@ -1,10 +1,12 @@
-//! The settings and statistics of the two allocators: mimalloc, which serves Rust, and that of the
+//! The settings of the two allocators: mimalloc, which serves Rust, and that of the
 //! C library, which serves RocksDB and librdkafka.
 
+use std::ffi::c_long;
 use std::num::NonZero;
 use std::thread::available_parallelism;
 
 use mimalloc::sys;
+use tributary_platform::{limit_c_heaps, trim_c_heaps};
 
 /// A soft limit below this counts as low: freed memory is then returned sooner, at the cost of
 /// page faults.
@@ -15,7 +17,7 @@ const LOW_LIMIT_BYTES: usize = 384 << 20;
 const PURGE_DELAY_MS_PER_GIB: usize = 500;
 const MAX_PURGE_DELAY_MS: usize = 5000;
 /// The delay with a low memory limit.
-const LOW_PURGE_DELAY_MS: libc::c_long = 10;
+const LOW_PURGE_DELAY_MS: c_long = 10;
 
 /// Number of heaps of the C library's allocator with a low memory limit.
 const LOW_C_HEAPS: usize = 2;
@@ -29,7 +31,7 @@ pub(crate) fn tune(soft_limit_bytes: usize) {
         limit_c_heaps(LOW_C_HEAPS);
     } else {
         let delay_ms = (soft_limit_bytes >> 20) * PURGE_DELAY_MS_PER_GIB / 1024;
-        set_purge_delay(delay_ms.min(MAX_PURGE_DELAY_MS) as libc::c_long);
+        set_purge_delay(delay_ms.min(MAX_PURGE_DELAY_MS) as c_long);
         limit_c_heaps(available_parallelism().map_or(LOW_C_HEAPS, NonZero::get));
     }
 }
@@ -64,56 +66,13 @@ pub(crate) fn return_freed_memory() {
     trim_c_heaps();
 }
 
-/// The bytes that C and C++ have allocated, without `known_bytes` of them.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[allow(unsafe_code, reason = "mallinfo has no safe interface")]
-pub fn c_heap_bytes_beyond(known_bytes: usize) -> usize {
-    // SAFETY: the call only reads the allocator's state, under its locks.
-    let heap = unsafe { libc::mallinfo() };
-    // Releases run on glibc 2.28, whose counters wrap at 4 GiB. The difference is right all the
-    // same, as long as it is below 2 GiB.
-    let beyond = heap.uordblks.wrapping_add(heap.hblkhd).wrapping_sub(known_bytes as i32);
-    usize::try_from(beyond).unwrap_or(0)
-}
-
-/// Other C libraries do not tell what they have allocated.
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub fn c_heap_bytes_beyond(_: usize) -> usize {
-    0
-}
-
-fn set_purge_delay(delay_ms: libc::c_long) {
+fn set_purge_delay(delay_ms: c_long) {
     mimalloc::option_set(sys::mi_option_purge_delay, delay_ms);
     // By default, mimalloc waits for a multiple of the delay.
     mimalloc::option_set(sys::mi_option_arena_purge_mult, 1);
 }
 
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[allow(unsafe_code, reason = "mallopt has no safe interface")]
-fn limit_c_heaps(heaps: usize) {
-    /// Allocations of this size or more are returned to the kernel as soon as they are freed.
-    const MMAP_FROM_BYTES: i32 = 256 << 10;
-    // SAFETY: both calls only set a number. If one is rejected, the default remains.
-    unsafe {
-        libc::mallopt(libc::M_ARENA_MAX, i32::try_from(heaps).unwrap_or(i32::MAX));
-        libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_FROM_BYTES);
-    }
-}
-
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-fn limit_c_heaps(_: usize) {}
-
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[allow(unsafe_code, reason = "malloc_trim has no safe interface")]
-fn trim_c_heaps() {
-    // SAFETY: the call only returns what is not in use.
-    unsafe { libc::malloc_trim(0) };
-}
-
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-fn trim_c_heaps() {}
-
-#[cfg(all(test, target_os = "linux", target_env = "gnu"))]
+#[cfg(test)]
 mod tests {
     use std::alloc::{GlobalAlloc, Layout};
     use std::collections::BTreeSet;
@@ -154,6 +113,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "only Linux reports the resident memory")]
     #[allow(unsafe_code, reason = "mimalloc is not the global allocator of tests")]
     fn empty_pages_are_returned_when_a_thread_ends_or_gives_up_its_pages() {
         const BYTES: usize = 16 << 20;
@@ -166,28 +126,14 @@ mod tests {
             let with_block = unsafe {
                 let block = MiMalloc.alloc(layout);
                 block.write_bytes(1, BYTES);
-                let resident = crate::OTHER_MEMORY.resident_bytes();
+                let resident = crate::resident_bytes();
                 MiMalloc.dealloc(block, layout);
                 resident
             };
             // The delay runs on mimalloc's own clock.
             std::thread::sleep(Duration::from_millis(3 * LOW_PURGE_DELAY_MS as u64));
             event();
-            assert!(crate::OTHER_MEMORY.resident_bytes() < with_block - BYTES as u64 / 2);
+            assert!(crate::resident_bytes() < with_block - BYTES as u64 / 2);
         }
-    }
-
-    /// Tests allocate from the C library.
-    #[test]
-    fn memory_of_the_c_library_is_counted_until_it_is_freed() {
-        const MIB: usize = 1 << 20;
-        let _alone = crate::tests::ONE_TEST.blocking_lock();
-        let before = c_heap_bytes_beyond(0);
-        let mapped = std::hint::black_box(vec![1u8; 64 * MIB]);
-        let in_heap = std::hint::black_box(vec![vec![1u8; 16 << 10]; 1024]);
-        assert!((79 * MIB..82 * MIB).contains(&c_heap_bytes_beyond(before)));
-        assert_eq!(c_heap_bytes_beyond(before + 90 * MIB), 0);
-        drop((mapped, in_heap));
-        assert!(c_heap_bytes_beyond(before) < MIB);
     }
 }

@@ -16,14 +16,11 @@ mod queries;
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::{Duration, Instant};
 
-pub use allocators::c_heap_bytes_beyond;
 use mimalloc::MiMalloc;
 pub use queries::{CountedQuery, QueryBudget, QueryMemoryError, check_query, count_read};
 use tributary_runtime::{Metric, MetricSpec, metric_specs};
@@ -126,8 +123,6 @@ pub fn allocated_bytes() -> usize {
 /// Resident memory that this allocator did not allocate.
 struct OtherMemory {
     start: OnceLock<Instant>,
-    /// `/proc/self/statm`, if the system has it.
-    statm: OnceLock<Option<File>>,
     /// Time of the next reading, in milliseconds since `start`.
     next_reading_ms: AtomicU64,
     bytes: AtomicU64,
@@ -139,7 +134,6 @@ struct OtherMemory {
 
 static OTHER_MEMORY: OtherMemory = OtherMemory {
     start: OnceLock::new(),
-    statm: OnceLock::new(),
     next_reading_ms: AtomicU64::new(0),
     bytes: AtomicU64::new(0),
     collected_ms: AtomicU64::new(0),
@@ -168,7 +162,7 @@ impl OtherMemory {
         if now_ms >= due
             && self.next_reading_ms.compare_exchange(due, next, Relaxed, Relaxed).is_ok()
         {
-            let resident = self.resident_bytes();
+            let resident = resident_bytes();
             let other = resident.saturating_sub(allocated_bytes() as u64);
             self.bytes.store(other, Relaxed);
             let soft_limit = SOFT_LIMIT_BYTES.load(Relaxed);
@@ -180,30 +174,18 @@ impl OtherMemory {
             {
                 self.collected_ms.store(now_ms, Relaxed);
                 allocators::return_freed_memory();
-                let left = self.resident_bytes().saturating_sub(allocated_bytes() as u64);
+                let left = resident_bytes().saturating_sub(allocated_bytes() as u64);
                 self.has_helped.store(left < other / 10 * 9, Relaxed);
             }
         }
         self.bytes.load(Relaxed) as usize
     }
-
-    /// Zero if the system has no `/proc/self/statm`.
-    fn resident_bytes(&self) -> u64 {
-        let statm = self.statm.get_or_init(|| File::open("/proc/self/statm").ok());
-        let mut text = [0; 128];
-        let Some(read) = statm.as_ref().and_then(|file| file.read_at(&mut text, 0).ok()) else {
-            return 0;
-        };
-        let pages = str::from_utf8(&text[..read]).ok().and_then(|text| text.split(' ').nth(1));
-        pages.and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0) * page_bytes()
-    }
 }
 
-#[allow(unsafe_code, reason = "sysconf has no safe interface")]
-fn page_bytes() -> u64 {
-    // SAFETY: sysconf only reads a constant.
-    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    u64::try_from(bytes).unwrap_or(4096)
+/// The resident memory of the process, or zero if the system does not report it. Only allocated
+/// memory then counts against the limits.
+fn resident_bytes() -> u64 {
+    tributary_platform::resident_bytes().unwrap_or(0)
 }
 
 /// Configures the allocators for a process that rejects requests above this limit, so that they
@@ -305,15 +287,15 @@ mod tests {
 
     /// Tests run with another allocator, so all resident memory counts as other memory.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "only Linux reports the resident memory")]
     fn memory_of_other_allocators_counts() {
         let _alone = ONE_TEST.blocking_lock();
         ALLOCATED.store(0, Relaxed);
         let allocation = std::hint::black_box(vec![1u8; 64 << 20]);
-        let resident = OTHER_MEMORY.resident_bytes();
+        let resident = resident_bytes();
         assert!(resident > 64 << 20, "{resident}");
         let other = OtherMemory {
             start: OnceLock::new(),
-            statm: OnceLock::new(),
             next_reading_ms: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             collected_ms: AtomicU64::new(0),

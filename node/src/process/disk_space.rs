@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::fs::statvfs;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -107,7 +107,7 @@ fn resize(path: &Path, bytes: u64) -> io::Result<()> {
         return fs::remove_file(path);
     }
     let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-    fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
+    tributary_platform::allocate(&file, bytes)?;
     // The file may come from a larger disk.
     file.set_len(bytes)
 }

@@ -327,7 +327,5 @@ async fn a_million_groups_stream_in_bounded_memory() {
 }
 
 fn resident_mib() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.split_whitespace().next().unwrap().parse::<f64>().unwrap() / 1024.0
+    tributary_platform::resident_bytes().unwrap() as f64 / f64::from(1 << 20)
 }

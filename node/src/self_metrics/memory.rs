@@ -9,14 +9,11 @@
 //!                  └─ not allocated                what the allocators keep
 //! ```
 
-use std::fs;
-
 use tributary_config::Budgets;
 use tributary_disk::real::RealDisk;
-use tributary_memory::{allocated_bytes, c_heap_bytes_beyond};
+use tributary_memory::allocated_bytes;
+use tributary_platform::{c_heap_bytes_beyond, process_status};
 use tributary_runtime::{Metric, MetricValue, metric_specs};
-
-use super::process;
 
 metric_specs! {
     /// Resident memory by what holds it. The
@@ -102,13 +99,12 @@ pub(crate) fn collect(components: &[Metric], budgets: &Budgets, disk: &RealDisk)
 
 impl Readings {
     fn take(disk: &RealDisk) -> Self {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let resident = |key: &str| process::bytes(&status, key).unwrap_or(0.0) as usize;
+        let status = process_status();
         let block_cache = disk.block_cache_bytes();
         let write_buffers = disk.write_buffer_bytes();
         Readings {
-            resident_files: resident("RssFile:") + resident("RssShmem:"),
-            resident_anonymous: resident("RssAnon:"),
+            resident_files: status.resident_file_bytes.unwrap_or(0) as usize,
+            resident_anonymous: status.resident_anonymous_bytes.unwrap_or(0) as usize,
             rust_heap: allocated_bytes(),
             block_cache,
             write_buffers,

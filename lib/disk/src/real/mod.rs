@@ -220,6 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it finds the open files in /proc")]
     async fn reading_all_rows_once_leaves_no_blocks_in_the_cache_and_few_files_open() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::open(dir.path().to_owned(), Options::default()).unwrap();

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{pending, poll};
-use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
+use tributary_platform::thread_cpu_time;
 
 /// The CPU time that a connection may use at once without becoming busy. An SDK's batch of 512 spans
 /// takes less.
@@ -85,11 +85,6 @@ impl Usage {
         self.updated = now;
         self.cpu_time > BURST
     }
-}
-
-/// Unlike the elapsed time, this leaves out the waits for a lock or for a processor.
-fn thread_cpu_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 #[cfg(test)]
