@@ -2,8 +2,8 @@
 //!
 //! - Time: [`Clock`], and [`Backoff`] between retries. A request to a server outside the cluster
 //!   ends with an [`Outcome`], which says whether to retry it.
-//! - Tasks: [`Shutdown`] tells them to stop, and [`off_runtime()`] keeps a long computation from
-//!   stalling the others.
+//! - Tasks: a [`TaskGroup`] starts and supervises them, [`Shutdown`] tells them to stop, and
+//!   [`off_runtime()`] keeps a long computation from stalling the others.
 //! - The node's own metrics: [`metrics!`] declares a [`Counter`], a [`Gauge`] or a [`Histogram`].
 
 mod backoff;
@@ -14,6 +14,7 @@ mod metric_spec;
 mod off_runtime;
 mod outcome;
 mod shutdown;
+mod task;
 #[cfg(feature = "testing")]
 pub mod testing;
 
@@ -25,3 +26,7 @@ pub use metric_spec::{Breakdown, MetricKind, MetricSpec};
 pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
 pub use outcome::{Cause, Outcome};
 pub use shutdown::Shutdown;
+pub use task::{Task, TaskFailure, TaskGroup, catch_failure};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[MetricSpec]] = &[task::TaskMetrics::SPECS];
