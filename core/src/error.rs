@@ -7,8 +7,7 @@ use tributary_disk::DiskError;
 use tributary_edge::EdgeError;
 use tributary_identity::CredentialsError;
 use tributary_raft::MembershipError;
-
-use crate::stage::TaskFailure;
+use tributary_runtime::TaskFailure;
 
 #[derive(Debug, Error)]
 pub enum CoreError {

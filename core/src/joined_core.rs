@@ -12,9 +12,9 @@ use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, Settings};
 use tributary_proto::link::Levels;
 use tributary_raft::{CoreLinks, CoreOptions, LinkedCore, MembershipError, RaftNode};
+use tributary_runtime::TaskGroup;
 
 use crate::environment::Environment;
-use crate::stage::Stage;
 
 const SETTINGS_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -35,7 +35,7 @@ impl JoinedCore {
     pub(crate) async fn join(
         environment: &mut Environment,
         mut member: CoreOptions,
-        stage: &mut Stage,
+        stage: &mut TaskGroup,
     ) -> Result<Self, MembershipError> {
         let link = environment.link.take();
         let identity = environment.identity.as_deref();
@@ -68,7 +68,7 @@ impl JoinedCore {
     pub(crate) async fn apply_settings(
         &self,
         control: &Arc<Control>,
-        stage: &mut Stage,
+        stage: &mut TaskGroup,
     ) -> Result<(), ControlError> {
         if self.links.is_some() {
             return Ok(());

@@ -16,7 +16,6 @@ mod new_cluster;
 mod options;
 mod running;
 mod series;
-mod stage;
 #[cfg(feature = "testing")]
 pub mod testing;
 
@@ -24,4 +23,3 @@ pub use environment::{Environment, Executor, LinkPort};
 pub use error::CoreError;
 pub use options::Options;
 pub use running::{Core, CoreHandle};
-pub use stage::{Stage, TaskFailure};

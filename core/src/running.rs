@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::FutureExt;
+use futures::future::{BoxFuture, select_all};
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
 use tributary_backup::{Backups, Bucket, finish_restore};
@@ -20,7 +21,7 @@ use tributary_raft::{
     maintain_membership,
 };
 use tributary_rules::{Alertmanagers, EvaluatorService, RuleMetrics, Rules};
-use tributary_runtime::{Clock, Shutdown};
+use tributary_runtime::{Clock, Shutdown, Task, TaskFailure, TaskGroup};
 use tributary_store::{ScrubHandle, Scrubber};
 
 use crate::environment::{Environment, Executor};
@@ -28,7 +29,6 @@ use crate::error::CoreError;
 use crate::joined_core::JoinedCore;
 use crate::options::Options;
 use crate::series::{Reader, local_series};
-use crate::stage::{Stage, TaskFailure};
 
 /// A running core, which owns all its tasks.
 pub struct Core {
@@ -63,21 +63,35 @@ pub struct CoreHandle {
 /// The stages stop in the order of the fields, since each sends through the later ones.
 #[derive(Default)]
 struct Stages {
-    services: Stage,
-    edge: Stage,
-    store: Stage,
-    link: Stage,
+    services: TaskGroup,
+    edge: TaskGroup,
+    store: TaskGroup,
+    link: TaskGroup,
 }
 
 impl Core {
     /// Finds the core's cluster, and opens its data. A core without data waits until it has joined
     /// or bootstrapped a cluster.
     pub fn start(
+        environment: Environment,
+        options: Options,
+    ) -> BoxFuture<'static, Result<Core, CoreError>> {
+        Box::pin(async move {
+            let stages = Stages::default();
+            tokio::select! {
+                biased;
+                failure = stages.failed() => Err(failure.into()),
+                started = Core::start_in(stages, environment, options) => started,
+            }
+        })
+    }
+
+    fn start_in(
+        mut stages: Stages,
         mut environment: Environment,
         options: Options,
     ) -> BoxFuture<'static, Result<Core, CoreError>> {
         Box::pin(async move {
-            let mut stages = Stages::default();
             // This starts early, so that the names are resolved when the first alert fires.
             let alertmanagers = Alertmanagers::new(&options.rules);
             stages.services.spawn_endless("the notifications", alertmanagers.clone().run());
@@ -175,11 +189,19 @@ impl Core {
         Box::pin(async move {
             let linked = LinkedCore::open(disk.clone(), options.member, None).await?;
             let node = linked.join(clock.clone()).await?;
-            let mut stage = Stage::default();
-            let cluster = open_store(disk.clone(), options.store, node, clock, &mut stage).await?;
-            let restored = Box::pin(finish_restore(&cluster, &*disk, Some(source))).await;
+            let mut stage = TaskGroup::default();
+            let failed = stage.failed();
+            let restore = Box::pin(async {
+                let cluster =
+                    open_store(disk.clone(), options.store, node, clock, &mut stage).await?;
+                Ok(finish_restore(&cluster, &*disk, Some(source)).await?)
+            });
+            let restored = tokio::select! {
+                failure = failed => Err(failure.into()),
+                restored = restore => restored,
+            };
             stage.stop().await?;
-            Ok(restored?)
+            restored
         })
     }
 
@@ -195,17 +217,15 @@ impl Core {
             self.start_services();
             let cluster = self.handle.cluster.clone();
             let control = self.handle.control.clone();
-            let work = Box::pin(async {
-                tokio::select! {
-                    failure = self.stages.failed() => return Err(failure.into()),
-                    () = cluster.await_drain() => {}
-                }
+            let failed = self.stages.failed();
+            let drain = Box::pin(async {
+                cluster.await_drain().await;
                 tokio::time::sleep(self.drain_delay).await;
-                self.drain_edge().await?;
-                Err(self.stages.failed().await.into())
+                self.drain_edge().await
             });
             tokio::select! {
-                failed = work => failed,
+                failure = failed => Err(failure.into()),
+                Err(error) = drain => Err(error),
                 never = control.run() => match never {},
                 reason = maintain_membership(&cluster) => match reason {
                     MembershipError::Drained => Ok(()),
@@ -240,12 +260,12 @@ impl Core {
         let services = &mut self.stages.services;
         services.spawn("the evaluator of rules", |shutdown| executor(evaluator.run(shutdown)));
         let learner = self.handle.control.templates.learner.clone();
-        services.spawn_endless("the learning of templates", learner.run());
+        services.spawn_restarting("the learning of templates", move || learner.clone().run());
         services.spawn_endless("the backup", backups.run());
         if let Some(options) = self.parquet_options.take() {
             let metrics = self.handle.parquet_metrics.clone();
-            let table = ParquetService { cluster: cluster.clone(), options, metrics };
-            services.spawn("the Parquet export", |shutdown| table.run(shutdown));
+            let export = ParquetService { cluster: cluster.clone(), options, metrics };
+            services.spawn_restarting("the Parquet export", move || export.clone().run());
         }
         services.spawn("the retention task", |shutdown| RetentionTask::new(cluster).run(shutdown));
     }
@@ -266,20 +286,17 @@ impl Core {
         )
         .await?;
         let (_stop, shutdown) = Shutdown::channel();
-        edge.run(shutdown).await;
+        Task::spawn("a draining edge", edge.run(shutdown)).await?;
         let sent = MetadataCommand::JournalSent { id: cluster.id() };
         Ok(cluster.change_eventually(sent).await.map_err(ControlError::from)?)
     }
 }
 
 impl Stages {
-    async fn failed(&mut self) -> TaskFailure {
-        tokio::select! {
-            failure = self.services.failed() => failure,
-            failure = self.edge.failed() => failure,
-            failure = self.store.failed() => failure,
-            failure = self.link.failed() => failure,
-        }
+    /// Waits for the first failure of a task in any stage.
+    fn failed(&self) -> impl Future<Output = TaskFailure> + use<> {
+        let stages = [&self.services, &self.edge, &self.store, &self.link];
+        select_all(stages.map(TaskGroup::failed)).map(|(failure, ..)| failure)
     }
 }
 
@@ -289,7 +306,7 @@ async fn open_store(
     options: tributary_store::Options,
     node: Arc<RaftNode>,
     clock: Arc<dyn Clock>,
-    stage: &mut Stage,
+    stage: &mut TaskGroup,
 ) -> Result<Cluster, CoreError> {
     let (store, shards) = ReplicatedStore::open(disk, options, node).await?;
     let cluster = Cluster::new(shards.with_clock(clock), store.groups().clone());
@@ -306,7 +323,7 @@ async fn start_edge(
     files: Arc<dyn Files>,
     clock: &Arc<dyn Clock>,
     cluster: &Cluster,
-    stage: &mut Stage,
+    stage: &mut TaskGroup,
 ) -> Result<EdgeHandle, CoreError> {
     let identity = BootIdentity::random();
     let shards = Arc::new(cluster.clone());

@@ -248,6 +248,15 @@ groups:
           description: "The node has restarted more than three times in 15 minutes."
           runbook: docs/guides/operations.md#tributarynoderestarting
 
+      - alert: TributaryTaskFailed
+        expr: max by (instance) (increase(tributary_task_failures_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "An internal task of {{ $labels.instance }} has failed."
+          description: "This is a bug. The node has restarted the task, or has stopped the affected shard."
+          runbook: docs/guides/operations.md#tributarytaskfailed
+
       - alert: TributaryPortDown
         expr: max by (job, instance) (last_over_time(up{job=~"tributary(-.+)?"}[1m])) == 0
         for: 2m

@@ -382,3 +382,17 @@ tests:
         eval_time: 280m
         exp_samples:
           - { labels: "{}", value: 1 }
+
+  - name: one failure of a task is announced for a quarter of an hour
+    interval: 1m
+    input_series:
+      - series: 'tributary_task_failures_total{instance="core-1:8888"}'
+        values: 0x4 1x20
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TributaryTaskFailed", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: "{}", value: 1 }
+      - expr: ALERTS{alertname="TributaryTaskFailed"}
+        eval_time: 22m
+        exp_samples: []

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, OptionFuture, join_all};
+use futures::StreamExt;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::FuturesUnordered;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tributary_disk::Files;
 use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, EdgeId, ProducerId, ShardId, Shards};
-use tributary_runtime::{Clock, Shutdown};
+use tributary_runtime::{Clock, Shutdown, Task, TaskGroup};
 use tributary_wal::SegmentLog;
 use tributary_wal::streams::StreamsService;
 
@@ -183,26 +185,29 @@ impl Edge {
         Box::pin(async move {
             let Edge { sequencer, outbox, senders, known_groups } = self;
             // The outbox stops last, since the others write to it.
-            let (stop_outbox, outbox_stops) = Shutdown::channel();
-            let mut outbox = tokio::spawn(outbox.run(outbox_stops));
+            let mut storage = TaskGroup::default();
+            storage.spawn("the outbox", |stop| outbox.run(stop));
+            if let Some(file) = known_groups {
+                storage.spawn("the writer of known label sets", |stop| file.run(stop));
+            }
             let (connect, connected) = oneshot::channel();
             let closed = senders.closed.clone();
             let messages = senders.outbox.clone();
-            let working = async {
-                tokio::join!(
-                    sequencer.run(shutdown.clone(), connected),
-                    senders.run(connect, shutdown.clone()),
-                    OptionFuture::from(known_groups.map(|file| file.run(shutdown)))
-                )
+            // None of these is restarted. After a panic, the sequencer's state may differ from the
+            // journal, and only the replay at the next start makes them agree again.
+            // If the sequencer ends, so do the senders and the edge, which the edge's owner notices.
+            let mut workers = TaskGroup::default();
+            workers.spawn_finite("the sequencer", sequencer.run(shutdown.clone(), connected));
+            workers.spawn_finite("the delivery of batches", senders.run(connect, shutdown));
+            let run = async {
+                tokio::select! {
+                    ended = workers.join() => ended?,
+                    () = closed.notified() => workers.stop().await?,
+                }
+                messages.free_space().await;
+                Ok(())
             };
-            tokio::select! {
-                ended = &mut outbox => panic!("the outbox has ended: {ended:?}"),
-                _ = working => {}
-                () = closed.notified() => {}
-            }
-            messages.free_space().await;
-            stop_outbox.send_replace(true);
-            outbox.await.expect("the outbox does not panic");
+            storage.supervise(run).await;
         })
     }
 
@@ -332,16 +337,17 @@ impl Senders {
                 damage_report: self.damage_report.take(),
                 reported_losses: ReportedLosses::new(self.files.clone(), &self.dir, ShardId(shard)),
             };
-            (latest_in, tokio::spawn(sender.run(shutdown.clone())))
+            (latest_in, Task::spawn("a shard sender", sender.run(shutdown.clone())))
         };
-        let (channels, running): (_, Vec<_>) = (0..shards).map(create).unzip();
+        let (channels, mut running): (_, FuturesUnordered<_>) = (0..shards).map(create).unzip();
         // The sequencer has only ended by now if a shutdown was requested.
         let _ = connect.send(channels);
-        // A sender that panicked must end the edge: its shard would receive no more data.
-        let ended = join_all(running).await.into_iter();
-        let finished: Option<Vec<_>> =
-            ended.map(|ended| ended.expect("a shard sender does not panic")).collect();
-        if let Some((finished, all_sent)) = finished.zip(self.all_sent) {
+        let mut finished = Vec::new();
+        while let Some(ended) = running.next().await {
+            // A sender that has failed ends the edge at once: its shard would receive no more data.
+            finished.extend(ended.unwrap_or_else(|failure| failure.escalate()));
+        }
+        if let Some(all_sent) = self.all_sent.filter(|_| finished.len() == usize::from(shards)) {
             let _ = all_sent.send(());
             tokio::select! {
                 () = shutdown.requested() => {}

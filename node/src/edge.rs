@@ -95,6 +95,7 @@ pub async fn run(options: Options) -> Result<()> {
         removed = shards.clone().keep_in_touch(edge.id(), edge.metrics().clone()) => Err(removed.into()),
         failed = Box::pin(cluster.keep_credentials(&joined)) => Err(failed),
         failure = process.failed() => Err(failure),
+        failure = port.failed() => Err(failure),
     };
     info!("stopping");
     if let Err(error) = ended.and(process.stop(async { Ok(()) }).await) {

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -18,7 +19,7 @@ use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, kafka, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_platform::{max_open_files, set_open_files_limit};
-use tributary_runtime::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock, TaskFailure};
 
 type ExitCode = u8;
 const SUCCESS: ExitCode = 0;
@@ -367,7 +368,10 @@ fn run<F: Future<Output = Result<()>>>(
         advertise: None,
         demo,
     };
-    let ended = runtime.block_on(Box::pin(start(options)));
+    // The main task owns all others, and runs the control plane. Its panic is an error like theirs.
+    let main_task = AssertUnwindSafe(|| runtime.block_on(Box::pin(start(options))));
+    let ended = catch_unwind(main_task)
+        .unwrap_or_else(|panic| Err(TaskFailure::from_panic("the main task", &*panic).into()));
     // Do not wait for blocking tasks: all acknowledged data is on disk.
     runtime.shutdown_background();
     match (ended, format) {

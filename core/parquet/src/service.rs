@@ -8,7 +8,6 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_proto::ShardId;
 use tributary_raft::Cluster;
-use tributary_runtime::Shutdown;
 
 use crate::error::ExportError;
 use crate::metrics::ParquetMetrics;
@@ -19,6 +18,7 @@ use crate::shard_table::ShardTable;
 /// another shard.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
+#[derive(Clone)]
 pub struct ParquetService {
     pub cluster: Cluster,
     pub options: Options,
@@ -26,13 +26,8 @@ pub struct ParquetService {
 }
 
 impl ParquetService {
-    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            tokio::select! {
-                () = Box::pin(self.update_forever()) => {}
-                () = shutdown.requested() => {}
-            }
-        })
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move { Box::pin(self.update_forever()).await })
     }
 
     async fn update_forever(&self) {

@@ -5,15 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::{BoxFuture, FusedFuture};
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
 use tributary_disk::{DiskError, Files};
-use tributary_runtime::Shutdown;
+use tributary_runtime::{Shutdown, TaskGroup};
 use tributary_wal::LogError;
 
 use crate::delivery::{Schedulers, Sender, Workspace};
@@ -61,7 +59,7 @@ pub struct ForwardingService {
     workspace: Arc<Workspace>,
     new_writers: mpsc::UnboundedReceiver<BoxFuture<'static, ()>>,
     new_cursors: mpsc::UnboundedReceiver<NewCursor>,
-    running: FuturesUnordered<JoinHandle<()>>,
+    tasks: TaskGroup,
 }
 
 impl ForwardingService {
@@ -89,7 +87,7 @@ impl ForwardingService {
                 workspace: Arc::default(),
                 new_writers,
                 new_cursors,
-                running: FuturesUnordered::new(),
+                tasks: TaskGroup::default(),
             };
             Ok((service, handle))
         })
@@ -107,7 +105,9 @@ impl ForwardingService {
             let mut deadline = None;
             let mut worked = Instant::now();
             let mut sampler = sampler.fuse();
-            self.running.push(tokio::spawn(keep_within_limit(self.queues.clone())));
+            let mut failed = self.tasks.failed();
+            let limit = keep_within_limit(self.queues.clone());
+            self.tasks.spawn_endless("the eviction from the forwarding queues", limit);
             while deadline.is_none_or(|deadline| {
                 let may_move =
                     !self.queues.backlogs().is_empty() && worked.elapsed() < STOP_PATIENCE;
@@ -118,9 +118,11 @@ impl ForwardingService {
                     () = shutdown.requested(), if deadline.is_none() => {
                         deadline = Some(Instant::now() + self.queues.options.shutdown_timeout);
                     }
-                    Some(ended) = self.running.next() => ended.expect("writers and senders do not panic"),
+                    failure = &mut failed => failure.escalate(),
                     () = &mut sampler => {}
-                    Some(writer) = self.new_writers.recv() => self.running.push(tokio::spawn(writer)),
+                    Some(writer) = self.new_writers.recv() => {
+                        self.tasks.spawn_finite("the writer of a forwarding queue", writer);
+                    }
                     Some(cursor) = self.new_cursors.recv() => self.start_sender(cursor),
                     () = sleep_until(next_store) => {
                         self.store_positions().await;
@@ -133,8 +135,7 @@ impl ForwardingService {
                     }
                 }
             }
-            self.running.iter().for_each(JoinHandle::abort);
-            while self.running.next().await.is_some() {}
+            self.tasks.stop().await.unwrap_or_else(|failure| failure.escalate());
             self.store_positions().await;
             self.check_delivered(sampler.is_terminated())
         })
@@ -143,7 +144,8 @@ impl ForwardingService {
     fn start_sender(&mut self, (queue, cursor): NewCursor) {
         let queues = self.queues.clone();
         let sender = Sender { queues, queue, cursor, workspace: self.workspace.clone() };
-        self.running.push(tokio::spawn(sender.run(self.schedulers.subscribe())));
+        self.tasks
+            .spawn_finite("the sender to a destination", sender.run(self.schedulers.subscribe()));
     }
 
     async fn store_positions(&mut self) {
@@ -167,12 +169,6 @@ impl ForwardingService {
             }
         }
         if behind.is_empty() { Ok(()) } else { Err(Undelivered(Vec::from_iter(behind))) }
-    }
-}
-
-impl Drop for ForwardingService {
-    fn drop(&mut self) {
-        self.running.iter().for_each(JoinHandle::abort);
     }
 }
 

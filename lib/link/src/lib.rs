@@ -22,7 +22,6 @@ pub mod pki;
 mod protocol_errors;
 mod server;
 mod server_certificates;
-mod tasks;
 #[cfg(feature = "tcp")]
 pub mod tcp;
 mod tls;

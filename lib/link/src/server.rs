@@ -7,7 +7,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use quinn::{
     Connection, ConnectionError, Endpoint, Incoming, RecvStream, SendStream, TransportErrorCode,
@@ -17,12 +19,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::Fingerprint;
 use tributary_proto::link::{LinkRequest, LinkResponse, RequestKind, ResponseKind};
-use tributary_runtime::Shutdown;
+use tributary_runtime::{Shutdown, Task};
 
 use crate::budget::{Budget, PeerBudget};
 use crate::frame;
 use crate::pki::PeerName;
-use crate::tasks::Tasks;
 use crate::tls::{Certified, Identity};
 
 /// The node at the other end of a connection, as its certificate describes it.
@@ -100,21 +101,23 @@ impl LinkServer {
     /// Serves requests until the shutdown. Requests under way have a few seconds to end.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let mut connections = Tasks::default();
+            // A failure ends only its connection, and the peer connects again.
+            let mut connections = FuturesUnordered::new();
             let mut handshakes = Handshakes::default();
             loop {
                 tokio::select! {
                     () = shutdown.requested() => break,
                     incoming = self.endpoint.accept() => match incoming {
                         Some(incoming) => if let Some(admitted) = handshakes.admit(incoming) {
-                            connections.spawn(serve(admitted, self.shared.clone(), shutdown.clone()));
+                            let serving = serve(admitted, self.shared.clone(), shutdown.clone());
+                            connections.push(Task::spawn("a connection of the link", serving));
                         }
                         None => break,
                     },
-                    true = connections.ended() => {}
+                    Some(_) = connections.next() => {}
                 }
             }
-            let drained = async { while connections.ended().await {} };
+            let drained = async { while connections.next().await.is_some() {} };
             let _ = timeout(DRAIN_TIMEOUT, drained).await;
             drop(connections);
             self.endpoint.close(0u8.into(), b"the node is stopping");
@@ -171,7 +174,7 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
     debug!(%address, peer = %name, "connected");
     let budget = shared.budget.of(&name, &connection);
     let peer = Arc::new(PeerIdentity { name, key });
-    let mut requests = Tasks::default();
+    let mut requests = FuturesUnordered::new();
     // A certificate is still valid during the second that it names as its last.
     let expires = UNIX_EPOCH + Duration::from_secs(validity.expires_s.unsigned_abs() + 1);
     let mut expired =
@@ -183,20 +186,20 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
             () = &mut expired => return connection.close(1u8.into(), b"the certificate has expired"),
             () = &mut withdrawn => return connection.close(1u8.into(), b"the CA was withdrawn"),
             stream = connection.accept_bi() => stream,
-            true = requests.ended() => continue,
+            Some(_) = requests.next() => continue,
         };
         // When the connection ends, so do its requests: the peer sends them again.
         let Ok((send, receive)) = stream else { return };
         let peer = peer.clone();
         let budget = budget.clone();
         let shared = shared.clone();
-        requests.spawn(async move {
+        requests.push(Task::spawn("a request on the link", async move {
             if let Err(error) = shared.answer(&peer, &budget, send, receive).await {
                 debug!(peer = %peer.name, "a request broke: {error}");
             }
-        });
+        }));
     }
-    while requests.ended().await {}
+    while requests.next().await.is_some() {}
 }
 
 impl Shared {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_disk::{Disk, DiskError, ErrorKind};
 use tributary_proto::ShardId;
-use tributary_runtime::Shutdown;
+use tributary_runtime::{Shutdown, TaskGroup};
 use tributary_wal::LogError;
 use tributary_wal::streams::{self, Damage, StreamError, StreamsHandle, StreamsService};
 
@@ -198,19 +198,23 @@ impl Store {
         Box::pin(async move {
             // The log stops after the shards, since a shard whose data is being replaced writes to
             // it.
-            let (stop_log, log_stops) = Shutdown::channel();
-            let log = tokio::spawn(self.log.run(log_stops));
+            let mut log = TaskGroup::default();
+            log.spawn("the Raft log", |stop| self.log.run(stop));
+            let mut shards = TaskGroup::default();
             for proposer in self.proposers {
-                tokio::spawn(proposer.run(shutdown.clone()));
+                // It keeps nothing between two entries. The edges send the batches of the entry that
+                // it was building again.
+                let proposer = Arc::new(Mutex::new(proposer));
+                shards.spawn_restarting("the proposer of a shard", move || {
+                    let proposer = proposer.clone();
+                    async move { proposer.lock().await.run().await }
+                });
             }
-            let tasks =
-                self.shards.into_iter().map(|shard| tokio::spawn(shard.run(shutdown.clone())));
-            let mut running: FuturesUnordered<_> = tasks.collect();
-            while let Some(ended) = running.next().await {
-                ended.expect("a shard's task does not panic");
+            for shard in self.shards {
+                shards.spawn("the task of a shard", |stop| shard.run(stop));
             }
-            stop_log.send_replace(true);
-            log.await.expect("the log's task does not panic");
+            let run = shards.supervise(shutdown.requested().map(Ok));
+            log.supervise(run.map(Ok)).await;
         })
     }
 }

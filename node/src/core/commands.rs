@@ -11,7 +11,6 @@ use super::banner::banner;
 use super::roles::Profile;
 use super::running::CoreProcess;
 use super::servers::ServerListeners;
-use crate::health::Health;
 use crate::process::ports::Ports;
 use crate::process::{HealthPort, Options, StopSignals, announce_readiness};
 
@@ -25,7 +24,7 @@ pub async fn run(profile: Profile, options: Options) -> Result<()> {
     let mut signals = StopSignals::catch()?;
     let port = HealthPort::open(&ports).await?;
     let is_in_pod = !options.config.kubernetes.name.is_empty();
-    let ended = Box::pin(serve(profile, options, ports, port.health.clone(), &mut signals)).await;
+    let ended = Box::pin(serve(profile, options, ports, &port, &mut signals)).await;
     let was_drained = |error: &anyhow::Error| {
         matches!(error.downcast_ref(), Some(CoreError::Membership(MembershipError::Drained)))
     };
@@ -51,9 +50,10 @@ async fn serve(
     profile: Profile,
     options: Options,
     ports: Ports,
-    health: Health,
+    port: &HealthPort,
     signals: &mut StopSignals,
 ) -> Result<End> {
+    let health = port.health.clone();
     let otlp = ports.listen_for_otlp().await?;
     let listeners = ServerListeners::bind(&ports).await?;
     // Unreachable cores, or a log that cannot be read, delay startup.
@@ -82,8 +82,12 @@ async fn serve(
     let ended = tokio::select! {
         () = signals.received_with_delay(health, delay) => Ok(End::Stopped),
         failure = running.process.failed() => Err(failure),
+        failure = running.draining_stage.failed() => Err(failure.into()),
+        failure = port.failed() => Err(failure),
         ended = take_part => ended,
     };
     info!("stopping");
-    Box::pin(running.stop()).await.and(ended)
+    port.health.stop();
+    let stopped = Box::pin(running.stop()).await;
+    ended.and_then(|end| stopped.map(|()| end))
 }

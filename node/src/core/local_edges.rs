@@ -87,7 +87,11 @@ impl CoreProcess {
                     metrics.collect()
                 });
                 process.watch_edge(&component, edge.metrics().clone());
-                self.draining_stage.spawn("a draining edge", |shutdown| edge.run(shutdown));
+                self.draining_stage.spawn("a draining edge", |shutdown| async move {
+                    edge.run(shutdown.clone()).await;
+                    // Having sent all its data is no failure.
+                    shutdown.requested().await;
+                });
             }
             Err(error) => {
                 warn!(dir, %error, "cannot send the remaining data of an edge of an earlier run");

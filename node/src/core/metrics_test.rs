@@ -143,6 +143,7 @@ fn declared() -> Vec<&'static MetricSpec> {
         tributary_rules::METRICS,
         tributary_parquet::METRICS,
         tributary_memory::METRICS,
+        tributary_runtime::METRICS,
         crate::METRICS,
     ];
     of_crates.concat().into_iter().flatten().collect()

@@ -9,12 +9,13 @@ use tracing::{info, warn};
 use tributary_api::Workers;
 use tributary_config::Config;
 use tributary_control::HaPairs;
-use tributary_core::{Core, CoreError, CoreHandle, Environment, Executor, Stage};
+use tributary_core::{Core, CoreError, CoreHandle, Environment, Executor};
 use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_metadata::{Membership, Settings};
 use tributary_model::Labels;
 use tributary_raft::Cluster;
 use tributary_receivers::serving::WriteHandler;
+use tributary_runtime::TaskGroup;
 
 use super::free_space::watch_free_space;
 use super::roles::{Profile, Role};
@@ -41,7 +42,7 @@ pub(super) struct CoreProcess {
     /// The threads that run queries, and the reads of other cores for theirs.
     pub(super) query_workers: Workers,
     /// Edges of earlier runs, which end once they have sent all data.
-    pub(super) draining_stage: Stage,
+    pub(super) draining_stage: TaskGroup,
     /// The receivers of the demo's edges, which the prober checks.
     pub(super) demo_targets: Vec<Target>,
     #[cfg(test)]
@@ -87,7 +88,7 @@ impl CoreProcess {
             core,
             remote_write,
             query_workers,
-            draining_stage: Stage::default(),
+            draining_stage: TaskGroup::default(),
             demo_targets: Vec::new(),
             #[cfg(test)]
             api_table: Vec::new(),

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use tributary_core::Stage;
 use tributary_edge::Pods;
 use tributary_kubernetes::{ApiError, connect};
+use tributary_runtime::TaskGroup;
 
 use crate::health::Health;
 
@@ -12,7 +12,7 @@ use crate::health::Health;
 pub(crate) fn watch_pods(
     config: &tributary_config::Kubernetes,
     health: &Health,
-    stage: &mut Stage,
+    stage: &mut TaskGroup,
 ) -> Result<Option<Arc<Pods>>, ApiError> {
     if !config.attributes {
         return Ok(None);

@@ -13,8 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 use tributary_control::DiskSpace;
-use tributary_core::Stage;
-use tributary_runtime::{Metric, metric_specs};
+use tributary_runtime::{Metric, TaskGroup, metric_specs};
 
 metric_specs! {
     /// Free space on the disk with the node's data folder. Below 5 % of the disk, or 2 GiB if that
@@ -49,7 +48,7 @@ impl DiskMeter {
     }
 
     /// Measures now, and then regularly in a task of `stage`.
-    pub(super) fn watch(&self, stage: &mut Stage) -> watch::Receiver<DiskSpace> {
+    pub(super) fn watch(&self, stage: &mut TaskGroup) -> watch::Receiver<DiskSpace> {
         let (sender, receiver) = watch::channel(self.update().unwrap_or_default());
         let meter = self.clone();
         stage.spawn_endless("the measurement of the disk", async move {

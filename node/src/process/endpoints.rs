@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use tributary_config::{Listen, ListenAddress, RequireApiKeys};
-use tributary_core::Stage;
 use tributary_http::Guard;
 use tributary_identity::{NodeIdentity, is_on_loopback};
 use tributary_model::Tenant;
-use tributary_runtime::Clock;
+use tributary_runtime::{Clock, TaskGroup};
 
 use super::ports::{Ports, with_port};
 use super::protection::{Protection, follow_files, remind_of_open_ports};
@@ -32,7 +31,7 @@ impl Endpoints {
         ports: Ports,
         identity: Option<Arc<NodeIdentity>>,
         clock: Arc<dyn Clock>,
-        stage: &mut Stage,
+        stage: &mut TaskGroup,
     ) -> Result<Self> {
         remind_of_open_ports(listen);
         let is_private = !Protection::is_needed(listen, ports.is_exposed())

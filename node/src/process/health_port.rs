@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use tributary_core::Stage;
 use tributary_http as http;
-use tributary_runtime::SystemClock;
+use tributary_runtime::{SystemClock, TaskGroup};
 
 use super::ports::{Ports, listen};
 use crate::health::{self, Health};
@@ -13,7 +12,7 @@ use crate::health::{self, Health};
 /// The port closes when this is dropped.
 pub(crate) struct HealthPort {
     pub(crate) health: Health,
-    _server: Stage,
+    server: TaskGroup,
 }
 
 impl HealthPort {
@@ -22,10 +21,15 @@ impl HealthPort {
         let health = Health::new(Arc::new(SystemClock));
         health.set_starting(true);
         let router = health::routes(health.clone()).into_unguarded();
-        let mut server = Stage::default();
+        let mut server = TaskGroup::default();
         server.spawn("the health port", |shutdown| {
             http::serve(listeners, router, http::Options::default(), shutdown)
         });
-        Ok(HealthPort { health, _server: server })
+        Ok(HealthPort { health, server })
+    }
+
+    /// Waits until the port's task fails.
+    pub(crate) async fn failed(&self) -> anyhow::Error {
+        self.server.failed().await.into()
     }
 }

@@ -8,14 +8,13 @@ use tokio::sync::watch;
 use tributary_access::Access;
 use tributary_config::{Budgets, Config};
 use tributary_control::DiskSpace;
-use tributary_core::{Stage, TaskFailure};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_http::{self as http, Guard, Routes};
 use tributary_identity::NodeIdentity;
 use tributary_memory as memory;
 use tributary_model::Labels;
 use tributary_proto::Shards;
-use tributary_runtime::{Clock, SystemClock, metric_specs};
+use tributary_runtime::{Clock, SystemClock, TaskFailure, TaskGroup, metric_specs};
 
 use super::data_folder::DataFolder;
 use super::disk_space;
@@ -128,12 +127,12 @@ impl Process {
     }
 
     /// The stage of all tasks that receive requests or data. It stops first.
-    pub(crate) fn input_stage(&mut self) -> &mut Stage {
+    pub(crate) fn input_stage(&mut self) -> &mut TaskGroup {
         &mut self.stages.input
     }
 
     /// The stage of the tasks that deliver what the input has accepted.
-    pub(crate) fn edge_stage(&mut self) -> &mut Stage {
+    pub(crate) fn edge_stage(&mut self) -> &mut TaskGroup {
         &mut self.stages.edges
     }
 
@@ -238,8 +237,8 @@ impl Process {
         if self.endpoints.ports().is_exposed() { delay } else { std::time::Duration::ZERO }
     }
 
-    /// Waits until a task ends unexpectedly.
-    pub(crate) async fn failed(&mut self) -> anyhow::Error {
+    /// Waits until a task fails.
+    pub(crate) async fn failed(&self) -> anyhow::Error {
         self.stages.failed().await.into()
     }
 
@@ -258,6 +257,17 @@ impl Process {
     fn observe(&self) {
         self.registry.add(&[], self_metrics::process);
         self.registry.add(&[], memory::metrics);
+        self.registry.add(&[], TaskFailure::metrics);
+        self.health.watch("tasks", || match TaskFailure::recent() {
+            None => ComponentHealth::Ok,
+            Some(failure) => {
+                // Anyone can read this, so it lacks the panic's message, which may quote data.
+                let task = failure.task();
+                ComponentHealth::degraded(format!(
+                    "{task} has failed within the last five minutes: see the log, and please report this bug"
+                ))
+            }
+        });
         let budgets = self.options.budgets;
         let disk = self.folder.disk.clone();
         self.registry

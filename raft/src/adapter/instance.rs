@@ -23,6 +23,7 @@ use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
 use crate::adapter::machine::{Machine, Raft};
 use crate::adapter::network::Network;
+use crate::adapter::supervised_runtime::{HasFailed, OWNER};
 use crate::adapter::types::{Proposal, StoredMembers, TypeConfig, Vote};
 use crate::error::ReplicationError;
 use crate::node::raft_node::RaftNode;
@@ -39,6 +40,7 @@ pub(crate) struct Instance {
     /// any error of its storage.
     pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     stop_machine: watch::Sender<bool>,
+    has_failed: HasFailed,
 }
 
 impl Instance {
@@ -70,8 +72,9 @@ impl Instance {
         let network = Network { id: replica.id(), node: node.clone(), activity: activity.clone() };
         let machine =
             Machine { replica: replica.clone(), log: log.clone(), members, activity, shutdown };
-        let raft = Raft::new(node.id, config, network, log.clone(), machine).await;
-        let raft = raft.map_err(ReplicationError::raft)?;
+        let has_failed = HasFailed::default();
+        let raft = Raft::new(node.id, config, network, log.clone(), machine);
+        let raft = OWNER.scope(has_failed.clone(), raft).await.map_err(ReplicationError::raft)?;
         Ok(Arc::new(Instance {
             server: raft.server_metrics(),
             raft,
@@ -79,7 +82,13 @@ impl Instance {
             timeline: replica.timeline().unwrap_or_default(),
             replica,
             stop_machine,
+            has_failed,
         }))
+    }
+
+    /// Waits until one of openraft's tasks has panicked. The instance then has to be replaced.
+    pub(crate) async fn await_failure(&self) {
+        let _ = self.has_failed.subscribe().wait_for(|has_failed| *has_failed).await;
     }
 
     /// Waits until this core leads, and has applied the first entry of its term. Returns its vote.

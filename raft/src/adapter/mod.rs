@@ -11,4 +11,5 @@ pub(crate) mod metadata_replica;
 pub(crate) mod network;
 #[cfg(madsim)]
 mod simulated_runtime;
+mod supervised_runtime;
 pub(crate) mod types;

@@ -11,6 +11,8 @@ use tributary_metadata::is_majority;
 use tributary_store::{Answer, Leader, LogPosition};
 use tributary_wal::streams::MetadataKey;
 
+use crate::adapter::supervised_runtime::SupervisedRuntime;
+
 #[cfg(madsim)]
 type Runtime = super::simulated_runtime::SimulatedRuntime;
 #[cfg(not(madsim))]
@@ -22,7 +24,7 @@ openraft::declare_raft_types!(
         R = Response,
         NodeId = u64,
         Node = EmptyNode,
-        AsyncRuntime = Runtime,
+        AsyncRuntime = SupervisedRuntime<Runtime>,
 );
 
 /// The metadata of a Raft group's stream in the log.

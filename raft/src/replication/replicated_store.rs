@@ -10,7 +10,7 @@ use tracing::warn;
 use tributary_disk::Disk;
 use tributary_metadata::{ClusterMetadata, Content, Membership, Placement};
 use tributary_proto::ShardId;
-use tributary_runtime::{Clock, Shutdown};
+use tributary_runtime::{Clock, Shutdown, TaskGroup};
 use tributary_store::{Options, ReplicaState, Store, StoreHandle};
 use tributary_wal::streams::{StreamError, StreamsHandle};
 
@@ -122,8 +122,8 @@ impl ReplicatedStore {
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let ReplicatedStore { store, groups, replicas, first_state, .. } = self;
-            let (stop_store, store_stops) = Shutdown::channel();
-            let mut store = tokio::spawn(store.run(store_stops));
+            let mut tasks = TaskGroup::default();
+            tasks.spawn("the owner of the shards", |stop| store.run(stop));
             let replicate = Box::pin(async {
                 while let Some(state) = &first_state
                     && let Err(error) = create_first_replicas(&groups.node, &replicas, state).await
@@ -136,15 +136,15 @@ impl ReplicatedStore {
                 }
                 run_replicas(&groups, replicas, shutdown).await;
             });
-            tokio::select! {
-                // Without the store, nothing can be acknowledged.
-                ended = &mut store => panic!("the store has ended: {ended:?}"),
-                () = groups.node.follow_memberships() => {}
-                () = groups.send_heartbeats() => {}
-                () = replicate => {}
-            }
-            stop_store.send_replace(true);
-            store.await.expect("the store does not panic");
+            let run = async {
+                tokio::select! {
+                    () = groups.node.follow_memberships() => {}
+                    () = groups.send_heartbeats() => {}
+                    () = replicate => {}
+                }
+                Ok(())
+            };
+            tasks.supervise(run).await;
         })
     }
 }
@@ -176,12 +176,13 @@ async fn create_first_replicas(
 }
 
 async fn run_replicas(groups: &Arc<RaftGroups>, replicas: Vec<LocalReplica>, shutdown: Shutdown) {
-    let (stop_runners, runners_stop) = Shutdown::channel();
-    let runners = join_all(replicas.into_iter().map(|replica| {
-        let runner = Runner { replica, groups: groups.clone(), shutdown: runners_stop.clone() };
-        let running = tokio::spawn(runner.run());
-        async { running.await.expect("the runner of a replica does not panic") }
-    }));
+    let mut runners = TaskGroup::default();
+    for replica in replicas {
+        let groups = groups.clone();
+        runners.spawn("the runner of a replica", |shutdown| {
+            Runner { replica, groups, shutdown }.run()
+        });
+    }
     // The leaderships are transferred first, then the proposals end, and then the Raft groups.
     let stopping = async {
         shutdown.requested().await;
@@ -192,7 +193,7 @@ async fn run_replicas(groups: &Arc<RaftGroups>, replicas: Vec<LocalReplica>, shu
         if join_all(finished).await.contains(&false) {
             warn!("some shards do not finish their last entries; edges will propose them again");
         }
-        stop_runners.send_replace(true);
+        Ok(())
     };
-    tokio::join!(runners, stopping);
+    runners.supervise(stopping).await;
 }

@@ -143,6 +143,8 @@ impl Runner {
             }
         }
         self.enter(Stage::Closed);
+        // If the shard's task has ended, its owner reports that failure.
+        self.shutdown.requested().await;
     }
 
     /// Leaves the replica alone until the shard is rebuilt, here or on another core, or this core
@@ -216,6 +218,7 @@ impl Runner {
             biased;
             () = self.shutdown.requested() => None,
             () = self.await_other_timeline(timeline) => None,
+            () = instance.await_failure() => None,
             () = self.follow_changes(instance, opened) => None,
             () = serve => None,
             job = self.await_job(copy_at) => Some(job),

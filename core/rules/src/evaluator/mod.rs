@@ -21,11 +21,10 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
-use tracing::{error, info};
+use tracing::{info, warn};
 use tributary_query::span_series::SpanSeries;
-use tributary_runtime::Shutdown;
+use tributary_runtime::{Shutdown, Task};
 
 pub use self::alertmanagers::Alertmanagers;
 use self::context::Context;
@@ -52,7 +51,7 @@ pub struct EvaluatorService {
 /// was not saved.
 struct Tasks {
     context: Arc<Context>,
-    running: BTreeMap<Key, JoinHandle<Result<(), Deposed>>>,
+    running: BTreeMap<Key, Task<Result<(), Deposed>>>,
 }
 
 impl EvaluatorService {
@@ -104,15 +103,17 @@ impl Tasks {
         });
         let unreadable = context.rules.all_unreadable().into_iter().map(|(tenant, _)| tenant);
         *context.metrics.unreadable.lock() = unreadable.collect();
+        // A task that has failed is started again below, so that one tenant's rule cannot stop a core.
         self.running.retain(|key, task| match task.now_or_never() {
             None => true,
-            Some(ended) => {
-                ended.inspect_err(|panic| error!(%key, %panic, "a task of the rules has failed, and starts again; please report this bug")).ok();
+            Some(Ok(_)) => false,
+            Some(Err(failure)) => {
+                warn!(%key, "{} starts again", failure.task());
                 false
             }
         });
         for scheduled in &catalogue.groups {
-            self.start(scheduled.key.clone(), || {
+            self.start("the evaluation of a rule group", scheduled.key.clone(), || {
                 GroupTask::run(context.clone(), scheduled.clone())
             });
         }
@@ -122,22 +123,32 @@ impl Tasks {
             Kind::Group.all(&book.states).map(|(tenant, name, _)| Kind::Group.key(&tenant, name))
         {
             let role = context.role.clone();
-            self.start(key.clone(), || async move { role.save([(key, None)].into()).await });
-        }
-        for target in &context.rules.options.remote_write {
-            self.start(Kind::Target.key(&target.tenant, &target.name), || {
-                TargetTask::run(context.clone(), target.clone())
+            self.start("the removal of a rule group", key.clone(), || async move {
+                role.save([(key, None)].into()).await
             });
         }
+        for target in &context.rules.options.remote_write {
+            self.start(
+                "the remote write to a target",
+                Kind::Target.key(&target.tenant, &target.name),
+                || TargetTask::run(context.clone(), target.clone()),
+            );
+        }
         for tenant in catalogue.tenants() {
-            self.start(Kind::Examination.key(tenant, ""), || {
+            self.start("the search for incidents", Kind::Examination.key(tenant, ""), || {
                 IncidentTask::run(context.clone(), tenant.clone())
             });
         }
-        self.start("removed tenants".into(), || forget_removed_tenants(context.clone()));
-        self.start("removed targets".into(), || forget_removed_targets(context.clone()));
-        self.start("thresholds".into(), || objectives::keep_thresholds(context.clone()));
-        self.start("backfills".into(), || async move {
+        self.start("the cleanup of removed tenants", "removed tenants".into(), || {
+            forget_removed_tenants(context.clone())
+        });
+        self.start("the cleanup of removed targets", "removed targets".into(), || {
+            forget_removed_targets(context.clone())
+        });
+        self.start("the update of SLO thresholds", "thresholds".into(), || {
+            objectives::keep_thresholds(context.clone())
+        });
+        self.start("the backfill of rules", "backfills".into(), || async move {
             context.role.fence_shards().await;
             backfill_task::run(context).await
         });
@@ -145,17 +156,17 @@ impl Tasks {
 
     fn start<F: Future<Output = Result<(), Deposed>> + Send + 'static>(
         &mut self,
+        name: &'static str,
         key: Key,
         task: impl FnOnce() -> F,
     ) {
-        self.running.entry(key).or_insert_with(|| tokio::spawn(Box::pin(task())));
+        self.running.entry(key).or_insert_with(|| Task::spawn(name, task()));
     }
 }
 
 impl Drop for Tasks {
     fn drop(&mut self) {
         self.context.role.end();
-        self.running.values().for_each(JoinHandle::abort);
         self.context.metrics.is_evaluator.set(0);
         self.context.metrics.groups.lock().clear();
         self.context.metrics.unreadable.lock().clear();

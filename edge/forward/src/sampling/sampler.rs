@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_model::{Signal, Tenant, Threshold};
-use tributary_runtime::{Metric, Shutdown};
+use tributary_runtime::{Metric, Shutdown, TaskGroup};
 
 use super::environment::{Environment, SamplerOptions};
 use super::record::Decision;
@@ -26,17 +24,19 @@ use crate::forwarding_service::OpenError;
 const LINGER: Duration = Duration::from_secs(3);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// A task of a tenant's sampler, with its name.
+type NewTask = (&'static str, BoxFuture<'static, ()>);
+
 pub struct Sampler {
     handle: SamplerHandle,
-    new_tasks: mpsc::UnboundedReceiver<BoxFuture<'static, ()>>,
-    running: FuturesUnordered<JoinHandle<()>>,
+    new_tasks: mpsc::UnboundedReceiver<NewTask>,
 }
 
 #[derive(Clone)]
 pub struct SamplerHandle {
     environment: Arc<Environment>,
     tenants: Arc<Mutex<BTreeMap<Tenant, Arc<TenantSampler>>>>,
-    new_tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
+    new_tasks: mpsc::UnboundedSender<NewTask>,
 }
 
 impl Sampler {
@@ -51,32 +51,24 @@ impl Sampler {
                 handle.get_or_start(&tenant).log().await?;
             }
         }
-        Ok((
-            Sampler { handle: handle.clone(), new_tasks, running: FuturesUnordered::new() },
-            handle,
-        ))
+        Ok((Sampler { handle: handle.clone(), new_tasks }, handle))
     }
 
     /// Runs until a shutdown is requested and the queue has what all edges have kept by then.
     /// Spans that still wait stay on disk.
     pub fn run(mut self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            let mut tasks = TaskGroup::default();
             let mut finished = Box::pin(self.handle.finish(shutdown));
             loop {
                 tokio::select! {
                     biased;
-                    Some(task) = self.new_tasks.recv() => self.running.push(tokio::spawn(task)),
-                    Some(ended) = self.running.next() => panic!("a sampler has ended: {ended:?}"),
+                    Some((name, task)) = self.new_tasks.recv() => tasks.spawn_endless(name, task),
+                    failure = tasks.failed() => failure.escalate(),
                     () = &mut finished => return,
                 }
             }
         })
-    }
-}
-
-impl Drop for Sampler {
-    fn drop(&mut self) {
-        self.running.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -128,9 +120,18 @@ impl SamplerHandle {
             let (sampler, appends) = TenantSampler::new(tenant.clone(), self.environment.clone());
             let [writing, releasing, exchanging] = [(); 3].map(|()| sampler.clone());
             for task in [
-                async move { writing.write(appends).await }.boxed(),
-                async move { release::run(&releasing).await }.boxed(),
-                async move { exchange::run(&exchanging).await }.boxed(),
+                (
+                    "the writer of waiting spans",
+                    async move { writing.write(appends).await }.boxed(),
+                ),
+                (
+                    "the release of sampled spans",
+                    async move { release::run(&releasing).await }.boxed(),
+                ),
+                (
+                    "the exchange of sampling decisions",
+                    async move { exchange::run(&exchanging).await }.boxed(),
+                ),
             ] {
                 let _ = self.new_tasks.send(task);
             }

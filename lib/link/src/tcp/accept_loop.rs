@@ -24,7 +24,7 @@ use tokio::task::{JoinError, JoinSet, unconstrained};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 use tributary_access::{ConnectionSlots, Evictable};
-use tributary_runtime::Shutdown;
+use tributary_runtime::{Shutdown, TaskFailure};
 
 use super::incoming::Incoming;
 use super::server::{Alpn, TlsAcceptor, TlsPolicy};
@@ -107,7 +107,7 @@ pub async fn accept_loop<S: ConnectionService>(
     loop {
         tokio::select! {
             () = shutdown.requested() => break,
-            Some(ended) = connections.join_next() => log_panic(ended),
+            Some(ended) = connections.join_next() => record_panic(ended),
             Some(connection) = admitted.next() => {
                 connections.spawn(connection.serve());
             }
@@ -206,7 +206,7 @@ impl<S: ConnectionService> Admitted<S> {
 async fn drain(mut connections: JoinSet<()>, grace: Duration) {
     let all_ended = async {
         while let Some(ended) = connections.join_next().await {
-            log_panic(ended);
+            record_panic(ended);
         }
     };
     if timeout(grace, all_ended).await.is_err() {
@@ -218,11 +218,9 @@ async fn drain(mut connections: JoinSet<()>, grace: Duration) {
     }
 }
 
-fn log_panic(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && error.is_panic()
-    {
-        warn!(%error, "the task of a connection panicked");
+fn record_panic(ended: Result<(), JoinError>) {
+    if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
+        TaskFailure::from_panic("a TCP connection", &*panic);
     }
 }
 

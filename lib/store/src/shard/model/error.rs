@@ -4,6 +4,7 @@ use std::any::Any;
 
 use thiserror::Error;
 use tributary_disk::{DiskError, ErrorKind};
+use tributary_runtime::TaskFailure;
 use tributary_wal::streams::StreamError;
 
 use crate::family::Damaged;
@@ -33,10 +34,13 @@ pub(crate) enum ShardError {
 }
 
 impl ShardError {
-    pub(crate) fn of_panic(entry: Option<EntryId>, panic: &(dyn Any + Send)) -> Self {
-        let message = panic.downcast_ref::<String>().map(String::as_str);
-        let message = message.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-        ShardError::Bug { entry, reason: format!("panic: {message}") }
+    /// Records a panic that was caught in `task`, and that stops only this shard.
+    pub(crate) fn from_panic(
+        task: &'static str,
+        entry: Option<EntryId>,
+        panic: &(dyn Any + Send),
+    ) -> Self {
+        ShardError::Bug { entry, reason: TaskFailure::from_panic(task, panic).to_string() }
     }
 
     pub(crate) fn is_damage(&self) -> bool {

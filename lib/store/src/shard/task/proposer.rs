@@ -15,7 +15,7 @@ use tracing::{Instrument, debug_span, warn};
 use tributary_model::codec::Writer;
 use tributary_model::{GroupId, Limit, Tenant};
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
-use tributary_runtime::{Shutdown, off_runtime_if_large, poll_off_runtime};
+use tributary_runtime::{off_runtime_if_large, poll_off_runtime};
 
 use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
@@ -96,22 +96,16 @@ const BACKLOG_AGE_MS: i64 = 30_000;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Proposer {
-    /// Runs until `shutdown` is requested or every handle is dropped.
-    pub(crate) async fn run(mut self, shutdown: Shutdown) {
-        tokio::select! {
-            () = shutdown.requested() => {}
-            () = self.serve() => {}
-        }
-    }
-
-    async fn serve(&mut self) {
+    /// Runs until it is cancelled.
+    pub(crate) async fn run(&mut self) {
         let mut next = None;
         loop {
             let request = match next.take() {
                 Some(request) => request,
                 None => match self.requests.recv().await {
                     Some(request) => request,
-                    None => return,
+                    // Every handle was dropped, so nothing is proposed until the store stops.
+                    None => std::future::pending().await,
                 },
             };
             // A caller may have gone away; it will propose its command again.

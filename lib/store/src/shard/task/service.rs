@@ -300,7 +300,7 @@ impl ShardService {
             entry.inflated_bytes() + self.state.view.head.bytes() / HEAD_BYTES_PER_ENTRY_BYTE;
         let apply = AssertUnwindSafe(|| self.state.apply_entry(&self.options, &entry, is_skipped));
         let applied = off_runtime_if_large(bytes, || catch_unwind(apply))
-            .map_err(|panic| ShardError::of_panic(Some(id), &*panic))?
+            .map_err(|panic| ShardError::from_panic("the state machine", Some(id), &*panic))?
             .map_err(|error| ShardError::Bug { entry: Some(id), reason: error.to_string() })?;
         if is_skipped {
             error!(shard = self.options.shard.0, %index, "an operator has skipped an entry: its data is lost");

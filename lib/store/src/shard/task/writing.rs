@@ -291,7 +291,8 @@ impl ShardService {
 /// panic fails only this shard.
 async fn isolated<T>(work: impl Future<Output = Result<T, ShardError>>) -> Result<T, ShardError> {
     let outcome = poll_off_runtime(AssertUnwindSafe(Box::pin(work)).catch_unwind()).await;
-    outcome.unwrap_or_else(|panic| Err(ShardError::of_panic(None, &*panic)))
+    outcome
+        .unwrap_or_else(|panic| Err(ShardError::from_panic("the writer of a shard", None, &*panic)))
 }
 
 async fn export_to(shard: ShardId, writer: &mut Writer, exports: Vec<ExportRequest>) {
