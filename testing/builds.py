@@ -84,6 +84,8 @@ BUILDS = {
     "optimised": Build(optimised("tributary"), "TRIBUTARY_BIN", 16, 3),
     "release": Build(unpacked_release, "TRIBUTARY_BIN", 0, after="dist"),
     "dist": Build(dist, "TRIBUTARY_DIST", 60, 20),
+    # The debug build, for tests that need its fault injection. .ci/full does not replace it by the release.
+    "injected-panics": Build(made("debug-binary", "debug/tributary"), "TRIBUTARY_BIN", 5, 1),
     "injected-bugs": Build(made("injected-bugs", "injected-bugs/debug/tributary"), "TRIBUTARY_INJECTED_BUGS_BIN", 5, 2),
     "previous": Build(pinned.previous_binary, "TRIBUTARY_PREVIOUS_BIN", 12),
     "chaos": Build(optimised("tributary-chaos"), "TRIBUTARY_CHAOS_BIN", 2),

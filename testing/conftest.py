@@ -15,7 +15,16 @@ from testing.harness import processes  # noqa: E402
 SUITES = Path(__file__).parent / "suites"
 LOG_LINES = 25
 # The binary that a suite tests, where it is not "optimised". Long tests get that one instead of "debug".
-BINARIES = {"e2e": "debug", "web": "debug", "machines": None, "terraform": None, "helm": None, "fuzz": None, "ci": None}
+BINARIES = {
+    "e2e": "debug",
+    "web": "debug",
+    "panics": "injected-panics",
+    "machines": None,
+    "terraform": None,
+    "helm": None,
+    "fuzz": None,
+    "ci": None,
+}
 
 
 def pytest_addoption(parser):

@@ -1,0 +1,1 @@
+"""Injects panics into the tasks of real nodes."""

@@ -1,0 +1,128 @@
+"""A panic in any kind of long-lived task must not leave a node that reports healthy and does no work.
+
+The kinds are taken from the nodes' logs, so a new task is tested as soon as this configuration starts it.
+"""
+
+import json
+import re
+import signal
+
+import pytest
+
+from testing.harness import otlp, ports, write_file
+from testing.harness.alerts import rule_group
+from testing.harness.buckets import Folder
+from testing.harness.client import CALLS
+from testing.harness.cluster import Cluster
+from testing.harness.server import quick
+from testing.harness.sink import Sink
+from testing.harness.waiting import eventually
+
+INJECTED = "this panic was injected by a test"
+# If these were missing, the search in the logs would be broken.
+KNOWN_TASKS = {
+    "core": {"a task of openraft", "the proposer of a shard", "the evaluation of a rule group", "the Raft log"},
+    "edge": {"the sequencer", "a shard sender", "the sender to a destination", "the release of sampled spans"},
+}
+# The tasks that a node may survive. Every other one, the sequencer above all, has to stop it.
+RESTARTED = {
+    "a connection of the link",
+    "a request on the link",
+    "a task of openraft",
+    "the Parquet export",
+    "the backfill of rules",
+    "the cleanup of removed targets",
+    "the cleanup of removed tenants",
+    "the evaluation of a rule group",
+    "the learning of templates",
+    "the proposer of a shard",
+    "the search for incidents",
+    "the update of SLO thresholds",
+}
+
+
+class Trial:
+    """A core and an edge with most features, and the number of spans that they have acknowledged."""
+
+    def __init__(self, cluster, sink):
+        self.cluster, self.sink, self.sent = cluster, sink, 0
+        self.nodes = {"core": cluster.cores[0], "edge": cluster.edges[0]}
+
+    def assert_works(self):
+        """New spans are counted exactly once, forwarded, and seen by a rule."""
+        names = [f"operation-{self.sent + number}" for number in range(16)]
+        for name in names:
+            otlp.send(self.nodes["edge"], otlp.spans(1, "shop", name))
+        self.sent += len(names)
+        self.nodes["core"].await_total(f'sum({CALLS}{{service_name="shop"}})', self.sent)
+        self.nodes["core"].await_total("shop:calls", self.sent)
+        eventually(lambda: set(names) <= {span.name for span in self.sink.spans()})
+
+
+@pytest.fixture(scope="module")
+def trial(directory):
+    with Sink() as sink, Folder(directory) as bucket:
+        config = quick(backup=bucket.config, parquet_export={"url": f"file://{directory}/parquet"})
+        with Cluster(directory, "a", **config) as cluster:
+            destination = {"endpoint": sink.url, "protocol": "http", "compression": "none"}
+            destinations = {"all": destination, "sampled": destination | {"sampled": True}}
+            cluster.add_edge("eu").config |= {"destinations": destinations}
+            for node in (*cluster.cores, *cluster.edges):
+                node.config |= {"log": {"format": "json"}}
+                node.environment = {"RUST_LOG": "tributary=info,tributary_runtime=trace"}
+            cluster.start()
+            cluster.apply_tenant("default", tail_sampling={"policies": [{"keep": "100%"}]})
+            rule = {"record": "shop:calls", "expr": f'sum({CALLS}{{service_name="shop"}})'}
+            rules = write_file(directory, "rules.yml", {"groups": [rule_group("shop", "1s", rule)]})
+            cluster.cores[0].ctl("rule", "apply", rules)
+            cluster.await_tenant_registry()
+            yield Trial(cluster, sink)
+
+
+@pytest.mark.parametrize("role", ["core", "edge"])
+def test_a_node_restarts_the_task_and_reports_it_or_exits(trial, role):
+    node = trial.nodes[role]
+    trial.assert_works()
+    tasks = started_tasks(node)
+    assert KNOWN_TASKS[role] <= tasks
+    for task in sorted(tasks):
+        node.kill()
+        node.log.write_text("")
+        node.environment["TRIBUTARY_INJECTED_PANIC"] = task
+        inject(trial, node, task)
+        if task in RESTARTED:
+            trial.assert_works()
+            health = node.request(ports.HEALTH, "GET", "/health/status").json()["components"]["tasks"]
+            assert health["status"] == "StatusRecoverableError" and task in health["error"]
+            assert node.counters("^tributary_task_failures_total$") == 1, task
+        else:
+            assert node.wait() == 1, task
+            [verdict] = re.findall(".*tributary failed.*", node.log.read_text())
+            assert f"{task} panicked: {INJECTED}" in verdict
+        print(f"{role}: {task}: {'restarted' if task in RESTARTED else 'the node exited'}")
+    node.kill()
+    del node.environment["TRIBUTARY_INJECTED_PANIC"]
+    node.start()
+    trial.assert_works()
+
+
+def inject(trial, node, task):
+    """Starts the node, and makes the task panic. A task that ends by itself may panic during the start."""
+
+    def has_panicked():
+        return INJECTED in node.log.read_text()
+
+    node.spawn()
+    eventually(lambda: node.is_ready or has_panicked())
+    if node.role == "edge" and not has_panicked() and task not in started_tasks(node):
+        # The tasks of forwarding and sampling start with a tenant's first span.
+        trial.assert_works()
+    eventually(lambda: task in started_tasks(node))
+    if not has_panicked():
+        node.process.send_signal(signal.SIGUSR1)
+    eventually(has_panicked)
+
+
+def started_tasks(node):
+    lines = re.findall(r"^\{.*a task has started.*\}$", node.log.read_text(), re.M)
+    return {json.loads(line)["task"] for line in lines}
