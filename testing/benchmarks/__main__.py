@@ -31,7 +31,7 @@ NAMES = (
     "templates",
     "soak",
 )
-# The benchmarks of the crate testing/microbench.
+# The benchmarks of the crate in microbenchmarks/.
 IN_RUST = {
     "hot-path": "Decoding and counting spans on one thread, without a network.",
     "store-bytes": "Bytes on disk of the store alone, by kind of file.",
@@ -45,7 +45,7 @@ def main():
 
     parser = argparse.ArgumentParser(prog="python -m testing.benchmarks", description=__doc__)
     choices = parser.add_subparsers(dest="name", metavar="NAME")
-    modules = {name: importlib.import_module(f"{__package__}.{name.replace('-', '_')}") for name in NAMES}
+    modules = {name: importlib.import_module(f"{__package__}.scenarios.{name.replace('-', '_')}") for name in NAMES}
     for name, module in modules.items():
         own = choices.add_parser(name, help=module.__doc__.splitlines()[0], description=module.__doc__)
         if hasattr(module, "add_arguments"):
