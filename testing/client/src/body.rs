@@ -8,7 +8,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
 /// The size of the prefix of a gRPC message: a flag for compression, and the length.
-pub const GRPC_HEAD_BYTES: usize = 5;
+const GRPC_HEAD_BYTES: usize = 5;
 
 /// The body of a request, which either protocol can send without a copy.
 #[derive(Clone, Debug)]

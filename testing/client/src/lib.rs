@@ -12,7 +12,7 @@ mod grpc;
 mod http1;
 mod response;
 
-pub use self::body::{Body, Compression, GRPC_HEAD_BYTES};
+pub use self::body::{Body, Compression};
 pub use self::channel::{Channel, ExportError, Protocol};
 pub use self::credentials::Credentials;
 pub use self::http1::{get, post};

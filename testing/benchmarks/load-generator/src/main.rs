@@ -11,9 +11,10 @@ use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use tributary_bench::company::{self, Company, Metric, SendOptions, Traffic};
+use tributary_bench::company::{self, Metric, SendOptions};
 use tributary_bench::load::{Options, prepare};
-use tributary_bench::series::{self, Fleet, Requests, Scrapes};
+use tributary_traffic::company::{Company, Traffic};
+use tributary_traffic::series::{self, Fleet, Requests, Scrapes};
 
 #[derive(Parser)]
 #[command(name = "tributary-bench", version, about = "Load for OTLP receivers and for stores")]

@@ -13,7 +13,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use prost::Message;
-use tributary_bench::spans::{self, Shape};
+use tributary_traffic::spans::{self, Shape};
 
 /// The arrival time of requests.
 pub(crate) const NOW_NS: u64 = 1_700_000_003_000_000_000;

@@ -11,10 +11,9 @@ use clap::ValueEnum;
 use foldhash::fast::FixedState;
 use serde::Serialize;
 use tributary_oracle::BOUNDS_MS;
-
-use super::parameters::{Company, DAY_S};
-use super::span::{Instance, Span, operation_name, service_name, version_name};
-use super::traffic::Traffic;
+use tributary_traffic::company::{
+    Company, DAY_S, Instance, Span, Traffic, operation_name, service_name, version_name,
+};
 
 const SAMPLE_EVERY_S: u32 = 30;
 /// The period that one line covers at most, which limits the memory.
@@ -174,6 +173,15 @@ mod tests {
 
     use super::*;
 
+    const SMALL: Company = Company {
+        services: 3,
+        operations: 2,
+        pods: 2,
+        spans_per_second: 1,
+        regions: 2,
+        without_addresses: false,
+    };
+
     const ORIGIN: u32 = 1_800_000_000;
     /// Each service is deployed at least once before this time.
     const END: u32 = ORIGIN + DAY_S + 1200;
@@ -182,7 +190,7 @@ mod tests {
     type Samples = BTreeMap<String, BTreeMap<u64, u64>>;
 
     fn samples(metric: Metric, parts: &[Range<u32>]) -> Samples {
-        let traffic = Traffic::new(Company::SMALL);
+        let traffic = Traffic::new(SMALL);
         let mut out = Vec::new();
         for part in parts {
             write_counters(&traffic, metric, ORIGIN, part.clone(), &mut out).unwrap();
@@ -216,7 +224,7 @@ mod tests {
     #[test]
     fn a_bucket_counts_the_spans_up_to_its_bound() {
         let all = samples(Metric::Buckets, &[ORIGIN..ORIGIN + 300, ORIGIN + 300..ORIGIN + 600]);
-        let traffic = Traffic::new(Company::SMALL);
+        let traffic = Traffic::new(SMALL);
         let spans = (ORIGIN..ORIGIN + 600).flat_map(|second| traffic.spans(second));
         let quick = spans.filter(|span| span.duration_ns <= 10_000_000).count();
         assert_eq!(total(&all, r#""le":"10""#), quick as u64);

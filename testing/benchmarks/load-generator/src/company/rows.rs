@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::ops::Range;
 
-use super::traffic::Traffic;
+use tributary_traffic::company::Traffic;
 
 /// The columns are the service, the operation, the version and the region as `UInt32`, whether the
 /// span failed as `UInt8`, its second as `UInt32`, and its nanoseconds as `UInt64`.

@@ -11,9 +11,8 @@ use clap::{Args, value_parser};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
 use tributary_test_client::{Body, Channel, Protocol};
+use tributary_traffic::company::{Traffic, request};
 
-use super::request::request;
-use super::traffic::Traffic;
 use crate::load::Answer;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tributary_test_client::{self as client, Channel, Credentials};
+use tributary_traffic::spans::{Catalogue, Generator};
 
 use super::answer::Answer;
 use super::options::{Options, Protocol};
@@ -16,7 +17,7 @@ use super::pace::Pace;
 use super::report::{Expected, Percentiles, Report};
 use super::supply::{Sending, Supply};
 use crate::cpu;
-use crate::spans::{Catalogue, Generator, RECORDED_SEED};
+use crate::recording;
 
 /// A run that is ready to start: all requests are built, and all connections are made.
 pub struct Prepared {
@@ -35,7 +36,7 @@ const ERROR_CHARS: usize = 120;
 /// Builds the requests and connects.
 pub async fn prepare(options: Options) -> anyhow::Result<Prepared> {
     options.check()?;
-    let seed = if options.encoder.is_some() { RECORDED_SEED } else { options.seed };
+    let seed = if options.encoder.is_some() { recording::SEED } else { options.seed };
     let mut generator = Generator::new(options.shape(), seed)?;
     let first_number = now_ns()?.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let count = options.prepared_requests();

@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 use tributary_test_client::Compression;
+use tributary_traffic::spans::Shape;
 
-use crate::spans::{Encoder, Shape};
+use crate::recording::Encoder;
 
 #[derive(Clone, Debug, Args)]
 pub struct Options {

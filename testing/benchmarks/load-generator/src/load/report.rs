@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tributary_oracle::{BOUNDS_MS, Tally};
-
-use crate::spans::{Catalogue, GroupIndex};
+use tributary_traffic::spans::{Catalogue, GroupIndex};
 
 #[derive(Debug, Serialize)]
 pub struct Report {

@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 
 use tributary_oracle::Tally;
 use tributary_test_client::{Body, Compression};
-
-use crate::spans::{GroupIndex, Request};
+use tributary_traffic::spans::{GroupIndex, Request};
 
 pub(super) struct Supply {
     requests: Vec<Request>,

@@ -12,10 +12,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use clap::Parser;
 use mimalloc::MiMalloc;
-use tributary_bench::spans::{Batch, Encoder, Shape, requests};
+use tributary_bench::recording::Encoder;
 use tributary_model::codec::Writer;
 use tributary_model::{Delta, DeltaSet, Tenant, WindowEnd};
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
+use tributary_traffic::spans::{Batch, Shape, requests};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use clap::Args;
-use tributary_bench::company::{DAY_S, Traffic};
 use tributary_model::Layout;
+use tributary_traffic::company::{DAY_S, Traffic};
 
 use crate::period::{Batches, Period, Selection};
 

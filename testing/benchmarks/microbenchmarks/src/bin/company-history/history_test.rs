@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use tributary_bench::company::{Company, DAY_S, Traffic, request};
 use tributary_model::codec::Reader;
 use tributary_model::{
     DeltaSet, ExemplarsByGroup, Family, Group, GroupId, Labels, SPAN_WEIGHT, StatusCode, Tenant,
     WindowEnd, decode_exemplars,
 };
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
+use tributary_traffic::company::{Company, DAY_S, Traffic, request};
 
 use crate::history::History;
 use crate::period::{Batches, Period, Selection};

@@ -1,11 +1,11 @@
 //! The label sets in which an edge with the default configuration counts a span of the company.
 
-use tributary_bench::company::{
-    Company, Instance, PORT, Peer, Role, Span, earlier_version, operation_name, service_name,
-    version_name,
-};
 use tributary_model::{
     Family, Group, INSTANCE, Labels, NESTED, PEER, PEER_KIND, PeerKind, SpanKind, StatusCode,
+};
+use tributary_traffic::company::{
+    Company, Instance, PORT, Peer, Role, Span, earlier_version, operation_name, service_name,
+    version_name,
 };
 
 /// A group by its numbers, which are quicker to look up than its texts.

@@ -19,10 +19,10 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 use serde_json::json;
 use tokio::sync::mpsc;
-use tributary_bench::company::{Company, Traffic};
 use tributary_microbench::{BatchSender, Running, apply_default_retention};
 use tributary_runtime::MetricValue;
 use tributary_store::{Options, StoreHandle};
+use tributary_traffic::company::{Company, Traffic};
 
 use crate::history::{History, window_s};
 use crate::period::{Period, Selection};

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use foldhash::fast::FixedState;
-use tributary_bench::company::{Company, DAY_S, Peer, Span, Traffic};
 use tributary_model::codec::Writer;
 use tributary_model::{
     BatchWriter, Exemplar, Exemplars, ExemplarsByGroup, Group, Layout, SpanIds, Tenant, WindowEnd,
     encode_exemplars,
 };
+use tributary_traffic::company::{Company, DAY_S, Peer, Span, Traffic};
 
 use crate::label_set::LabelSet;
 use crate::windows::{Observation, Windows};

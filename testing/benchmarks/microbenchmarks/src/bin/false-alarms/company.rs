@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::f64::consts::TAU;
 
-use tributary_bench::rng::Rng;
 use tributary_incidents::{STEP_MS, Target};
 use tributary_model::PeerKind;
 use tributary_query::Node;
+use tributary_traffic::Rng;
 
 /// Time is counted in steps, from midnight UTC of a Monday.
 pub(crate) const MINUTE: i64 = 60_000 / STEP_MS;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use anyhow::ensure;
-use tributary_bench::rng::Rng;
 use tributary_model::PeerKind;
+use tributary_traffic::Rng;
 
 use crate::company::{Between, Company, Component, DAY, HOUR, MINUTE, Pattern, REGIONS, draw};
 

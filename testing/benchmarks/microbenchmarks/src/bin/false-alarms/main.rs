@@ -11,8 +11,8 @@ use std::process::ExitCode;
 use clap::{Parser, value_parser};
 use mimalloc::MiMalloc;
 use tributary_bench::cpu;
-use tributary_bench::rng::Rng;
 use tributary_incidents::{Incident, Present, Progress, STEP_MS, Watcher};
+use tributary_traffic::Rng;
 
 mod company;
 mod counts;

@@ -3,8 +3,8 @@
 
 use std::cmp::Reverse;
 
-use tributary_bench::rng::Rng;
 use tributary_incidents::{STEP_MS, Totals};
+use tributary_traffic::Rng;
 
 use crate::company::{Between, Company, HOUR, MINUTE, REGIONS, draw};
 use crate::episodes::{Effect, Episode};

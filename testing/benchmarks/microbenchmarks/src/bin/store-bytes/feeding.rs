@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use serde::Serialize;
 use tributary_bench::cpu;
-use tributary_bench::series::{Feed, Shape, Summary, Survey, Window};
 use tributary_microbench::BatchSender;
 use tributary_model::{DeltaSet, GroupContent, WindowEnd};
 use tributary_store::StoreHandle;
+use tributary_traffic::series::{Feed, Shape, Summary, Survey, Window};
 
 use super::groups::{Groups, weighed};
 

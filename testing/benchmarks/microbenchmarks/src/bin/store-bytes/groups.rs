@@ -1,9 +1,9 @@
 //! The generator's groups as the store knows them.
 
 use anyhow::Context;
-use tributary_bench::series::{Shape, WINDOW_MS};
-use tributary_bench::spans;
 use tributary_model::{Delta, Group, GroupId, Layout, SPAN_WEIGHT, SpanKind, StatusCode, Tenant};
+use tributary_traffic::series::{Shape, WINDOW_MS};
+use tributary_traffic::spans;
 
 pub(crate) struct Groups {
     pub(crate) tenant: Tenant,

@@ -11,9 +11,9 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 use serde::Serialize;
 use tributary_bench::folder::Sizes;
-use tributary_bench::series::{Shape, Summary};
 use tributary_microbench::Running;
 use tributary_store::{Options, Projection};
+use tributary_traffic::series::{Shape, Summary};
 
 mod feeding;
 mod groups;

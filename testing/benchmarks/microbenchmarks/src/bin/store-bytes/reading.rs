@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use serde::Serialize;
-use tributary_bench::series::{History, Shape};
 use tributary_bench::{cpu, folder};
 use tributary_model::{GroupId, SPAN_WEIGHT, WindowEnd};
 use tributary_oracle::Delta;
 use tributary_store::{CounterSum, GroupHistory, LayoutHistory, Projection, StoreHandle, View};
+use tributary_traffic::series::{History, Shape};
 
 use super::groups::{Groups, weighed};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_bench::folder::Sizes;
-use tributary_bench::series::Shape;
+use tributary_traffic::series::Shape;
 
 use super::Report;
 

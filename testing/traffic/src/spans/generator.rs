@@ -10,7 +10,7 @@ use super::pairs::Pairs;
 use super::piece::Piece;
 use super::request::{Mark, Request};
 use super::shape::{BadShape, FAILS_ONE_IN, Shape};
-use crate::rng::Rng;
+use crate::Rng;
 
 pub struct Generator {
     shape: Shape,

@@ -22,12 +22,10 @@ mod deck;
 mod generator;
 mod pairs;
 mod piece;
-mod recording;
 mod request;
 mod shape;
 
 pub use catalogue::{Catalogue, Group, GroupIndex, Kind, Status};
 pub use generator::{Batch, Generator, requests};
-pub use recording::{Encoder, SEED as RECORDED_SEED};
-pub use request::Request;
+pub use request::{Mark, Request};
 pub use shape::{BadShape, Shape};

@@ -6,7 +6,7 @@
 
 use super::parameters::Company;
 use super::span::{Instance, Peer, Role, Span};
-use crate::rng::Rng;
+use crate::Rng;
 
 const SERVICE_EXPONENT: f64 = 0.8;
 const OPERATION_EXPONENT: f64 = 1.0;
@@ -133,7 +133,8 @@ mod tests {
         operations: 60,
         pods: 6,
         spans_per_second: 1000,
-        ..Company::SMALL
+        regions: 2,
+        without_addresses: false,
     };
     const START: u32 = 1_800_000_000;
 

@@ -2,7 +2,7 @@
 //! `testing/benchmarks/load-generator/recordings` has them.
 //!
 //! Encoders differ in the order of fields and in which empty fields they write. All recordings have
-//! the same spans: those of a [`Generator`](super::Generator) with the default shape and the seed
+//! the same spans: those of a [`Generator`](tributary_traffic::spans::Generator) with the default shape and the seed
 //! [`SEED`].
 
 use std::collections::HashMap;
@@ -18,11 +18,7 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
 use prost::encoding::{decode_key, decode_varint};
 use tributary_oracle::Tally;
-
-use super::catalogue::{Catalogue, Group, GroupIndex};
-use super::generator::Batch;
-use super::request::{Mark, Request};
-use super::shape::Shape;
+use tributary_traffic::spans::{Batch, Catalogue, Group, GroupIndex, Mark, Request, Shape};
 
 pub const SEED: u64 = 1;
 
@@ -41,12 +37,12 @@ pub enum Encoder {
 impl Encoder {
     fn recording(self) -> &'static [u8] {
         match self {
-            Encoder::Pdata => include_bytes!("../../recordings/pdata.bin.gz"),
-            Encoder::Go => include_bytes!("../../recordings/go.bin.gz"),
-            Encoder::Java => include_bytes!("../../recordings/java.bin.gz"),
-            Encoder::Python => include_bytes!("../../recordings/python.bin.gz"),
-            Encoder::Javascript => include_bytes!("../../recordings/javascript.bin.gz"),
-            Encoder::Rust => include_bytes!("../../recordings/rust.bin.gz"),
+            Encoder::Pdata => include_bytes!("../recordings/pdata.bin.gz"),
+            Encoder::Go => include_bytes!("../recordings/go.bin.gz"),
+            Encoder::Java => include_bytes!("../recordings/java.bin.gz"),
+            Encoder::Python => include_bytes!("../recordings/python.bin.gz"),
+            Encoder::Javascript => include_bytes!("../recordings/javascript.bin.gz"),
+            Encoder::Rust => include_bytes!("../recordings/rust.bin.gz"),
         }
     }
 
@@ -206,8 +202,8 @@ fn fields(message: &[u8], range: Range<usize>) -> anyhow::Result<Vec<(u32, Range
 #[cfg(test)]
 mod tests {
     use tributary_oracle::WindowEnd;
+    use tributary_traffic::spans::Generator;
 
-    use super::super::Generator;
     use super::*;
 
     #[test]

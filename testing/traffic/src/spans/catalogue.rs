@@ -4,7 +4,7 @@
 //! as many groups with these four as dimensions as there are without.
 
 use super::shape::Shape;
-use crate::rng::Rng;
+use crate::Rng;
 
 /// Numbers the groups of a catalogue, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,7 +4,7 @@ use tributary_oracle::Delta;
 
 use super::law::Law;
 use super::shape::{Shape, WINDOW_MS};
-use crate::rng::Rng;
+use crate::Rng;
 
 /// The windows of a shape with what is in them, by their ends.
 pub struct History {

@@ -9,7 +9,7 @@ use super::catalogue::Group;
 use super::deck::shuffle;
 use super::piece::Piece;
 use super::shape::Shape;
-use crate::rng::Rng;
+use crate::Rng;
 
 const FIELD: u32 = 9;
 const COUNT: usize = 10;

@@ -2,7 +2,7 @@
 //! hour of the day.
 
 use super::shape::Variant;
-use crate::rng::Rng;
+use crate::Rng;
 
 pub(super) struct Law {
     /// The number of calls in a window, averaged over a day.

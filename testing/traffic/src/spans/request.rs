@@ -2,10 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use tributary_oracle::Tally;
-use tributary_test_client::GRPC_HEAD_BYTES;
 
 use super::catalogue::GroupIndex;
-use crate::rng::Rng;
+use crate::Rng;
+
+/// The flag for compression and the length, which precede a message in gRPC.
+const GRPC_HEAD_BYTES: usize = 5;
 
 /// The message and, before it, its gRPC head, in one stretch of memory.
 #[derive(Clone)]
@@ -16,21 +18,21 @@ pub struct Request {
 
 /// The offsets of a span's changing fields, and its contribution to the counts.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Mark {
-    pub(super) trace_id: u32,
-    pub(super) span_id: u32,
-    pub(super) start: u32,
-    pub(super) end: u32,
+pub struct Mark {
+    pub trace_id: u32,
+    pub span_id: u32,
+    pub start: u32,
+    pub end: u32,
     /// The offset of the parent's id, or 0 if the span has no parent.
-    pub(super) parent_id: u32,
-    pub(super) event_time: u32,
-    pub(super) link: u32,
-    pub(super) link_span: u32,
-    pub(super) begins_trace: bool,
-    pub(super) group: u32,
-    pub(super) duration_ns: u64,
+    pub parent_id: u32,
+    pub event_time: u32,
+    pub link: u32,
+    pub link_span: u32,
+    pub begins_trace: bool,
+    pub group: u32,
+    pub duration_ns: u64,
     /// The time between the span's end and the request's end.
-    pub(super) before_ns: u64,
+    pub before_ns: u64,
 }
 
 impl Mark {
@@ -51,7 +53,7 @@ impl Mark {
 }
 
 impl Request {
-    pub(super) fn new(message: &[u8], marks: &[Mark]) -> Self {
+    pub fn new(message: &[u8], marks: &[Mark]) -> Self {
         let mut framed = BytesMut::with_capacity(GRPC_HEAD_BYTES + message.len());
         framed.extend_from_slice(&[0]);
         framed.extend_from_slice(&(message.len() as u32).to_be_bytes());

@@ -7,7 +7,7 @@ use clap::{Args, value_parser};
 
 use super::names::{field, label};
 use super::remote_write::sample;
-use crate::rng::Rng;
+use crate::Rng;
 
 const MACHINES_PER_REQUEST: u64 = 10;
 const MODES: [&str; 8] = ["idle", "iowait", "irq", "nice", "softirq", "steal", "system", "user"];

@@ -1,7 +1,7 @@
 //! A shuffled deck, which is reshuffled when all cards are drawn. So all cards come equally often,
 //! and in no pattern that a branch predictor could learn.
 
-use crate::rng::Rng;
+use crate::Rng;
 
 pub(super) struct Deck {
     cards: Vec<u32>,

@@ -61,15 +61,3 @@ impl Company {
 pub fn earlier_version(version: u32, days: u32) -> u32 {
     (version + VERSIONS - days % VERSIONS) % VERSIONS
 }
-
-#[cfg(test)]
-impl Company {
-    pub(super) const SMALL: Company = Company {
-        services: 3,
-        operations: 2,
-        pods: 2,
-        spans_per_second: 1,
-        regions: 2,
-        without_addresses: false,
-    };
-}
