@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::watch;
@@ -18,6 +17,7 @@ use tributary_model::Tenant;
 use tributary_proto::{Ack, BootId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_receivers::Prepared;
 use tributary_runtime::testing::TokioClock;
+use tributary_traffic::otlp::{encode_traces, span, without_resource};
 
 use super::*;
 use crate::consumer::{KafkaMessage, Received};
@@ -552,15 +552,7 @@ async fn settle() {
 
 /// A request with one span.
 fn request(name: &str) -> Bytes {
-    let span = Span {
-        name: name.into(),
-        start_time_unix_nano: NOW_NS - 1_000_000,
-        end_time_unix_nano: NOW_NS,
-        ..Span::default()
-    };
-    let scope_spans = vec![ScopeSpans { spans: vec![span], ..ScopeSpans::default() }];
-    let resource_spans = vec![ResourceSpans { scope_spans, ..ResourceSpans::default() }];
-    ExportTraceServiceRequest { resource_spans }.encode_to_vec().into()
+    encode_traces([without_resource([span(name, NOW_NS - 1_000_000, NOW_NS)])]).into()
 }
 
 /// A request that lacks its last byte.

@@ -1,10 +1,11 @@
 use std::time::Duration;
 
-use prost::encoding::{bytes, double, int64, uint32};
+use prost::encoding::{double, int64, uint32};
 use tributary_access::{Access, Account, Limits};
 use tributary_model::{Labels, NativeHistogram, SampleExemplar, Tenant};
 use tributary_receivers::WriteFormat;
 use tributary_runtime::DAY_MS;
+use tributary_traffic::protobuf::{self, field, label};
 
 use super::*;
 use crate::remote_write::decompress;
@@ -24,25 +25,12 @@ impl Reservation for Reserved {
     }
 }
 
-fn field(tag: u32, content: impl AsRef<[u8]>) -> Vec<u8> {
-    let mut field = Vec::new();
-    bytes::encode(tag, &content.as_ref().to_vec(), &mut field);
-    field
-}
-
 fn sample() -> Vec<u8> {
     sample_at(NOW_MS)
 }
 
 fn sample_at(time_ms: i64) -> Vec<u8> {
-    let mut sample = Vec::new();
-    double::encode(1, &1.5, &mut sample);
-    int64::encode(2, &time_ms, &mut sample);
-    field(2, sample)
-}
-
-fn label(name: &str, value: impl AsRef<[u8]>) -> Vec<u8> {
-    field(1, [field(1, name), field(2, value)].concat())
+    protobuf::sample(1.5, time_ms)
 }
 
 fn version_1(labels: &[(&str, &str)], rest: &[u8]) -> Vec<u8> {

@@ -6,9 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
-use prost::Message;
+use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -23,6 +21,7 @@ use tributary_proto::{BootId, EdgeId};
 use tributary_raft::ReplicatedStore;
 use tributary_runtime::testing::ManualClock;
 use tributary_runtime::{Clock, Shutdown, SystemClock};
+use tributary_traffic::otlp::{self, encode_traces, without_resource};
 
 use super::{Edges, Options, Scrape, routes};
 
@@ -88,15 +87,9 @@ impl World {
         let now_ns = SystemClock.now_ns();
         let span = |name: &String| Span {
             span_id: rand::random::<u64>().to_be_bytes().to_vec(),
-            name: name.clone(),
-            start_time_unix_nano: now_ns - 3_000_000,
-            end_time_unix_nano: now_ns,
-            ..Default::default()
+            ..otlp::span(name, now_ns - 3_000_000, now_ns)
         };
-        let spans = names.iter().map(span).collect();
-        let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
-        let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
-        let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
+        let body = encode_traces([without_resource(names.iter().map(span))]).into();
         let tenant = Tenant::default();
         self.edges[edge].ingest(TraceRequest { tenant, body }).await.unwrap();
     }

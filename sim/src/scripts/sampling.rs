@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use madsim::rand::random;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
-use prost::Message;
+use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::time::sleep;
 use tributary_access::{RegistryChange, TenantSpec};
 use tributary_metadata::MetadataCommand;
 use tributary_model::{Percentage, SamplingPolicy, Signal, TailSampling, Tenant};
 use tributary_receivers::{Consumer, ExportRequest};
+use tributary_traffic::otlp::{self, encode_traces, without_resource};
 
 use super::steps::until;
 use crate::clock::now_ms;
@@ -93,18 +92,10 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
 /// Sends a span at a random time, until it is acknowledged.
 async fn send(edge: &EdgeNode, tenant: &Tenant, trace: [u8; 16], fails: bool) {
     pause(0..30_000).await;
-    let status = fails.then(|| Status { code: 2, ..Default::default() });
+    let status = fails.then(|| otlp::status(2));
     let now_ns = now_ms() as u64 * 1_000_000;
-    let spans = vec![Span {
-        trace_id: trace.into(),
-        status,
-        start_time_unix_nano: now_ns,
-        end_time_unix_nano: now_ns,
-        ..Default::default()
-    }];
-    let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
-    let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
-    let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
+    let span = Span { trace_id: trace.into(), status, ..otlp::span("", now_ns, now_ns) };
+    let body = encode_traces([without_resource([span])]).into();
     let request = ExportRequest::new(Signal::Traces, tenant.clone(), body);
     loop {
         let request = request.clone();

@@ -4,18 +4,15 @@
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::thread_rng;
-use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
-use opentelemetry_proto::tonic::metrics::v1::{
-    AggregationTemporality, Metric, NumberDataPoint, ResourceMetrics, ScopeMetrics, Sum,
-};
+use opentelemetry_proto::tonic::metrics::v1::{AggregationTemporality, NumberDataPoint, Sum};
 use prost::Message;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
 use tributary_prometheus::SeriesPoints;
 use tributary_runtime::DAY_MS;
+use tributary_traffic::otlp::{metric, metrics_request, text};
 
-use super::text;
 use crate::clock::now_ms;
 use crate::oracle::{DELTA_METRIC, QUEUE, SAMPLE_METRIC, SentDelta};
 use crate::random::{between, one_in, one_of};
@@ -71,11 +68,7 @@ pub(crate) fn encode_deltas(deltas: &[SentDelta]) -> Bytes {
         aggregation_temporality: AggregationTemporality::Delta.into(),
         is_monotonic: true,
     };
-    let metric =
-        Metric { name: DELTA_METRIC.into(), data: Some(Data::Sum(sum)), ..Default::default() };
-    let scope_metrics = vec![ScopeMetrics { metrics: vec![metric], ..Default::default() }];
-    let resource_metrics = vec![ResourceMetrics { scope_metrics, ..Default::default() }];
-    ExportMetricsServiceRequest { resource_metrics }.encode_to_vec().into()
+    metrics_request(None, [metric(DELTA_METRIC, Data::Sum(sum))]).encode_to_vec().into()
 }
 
 /// The value of a counter follows from the time, but now and then a sender contradicts the others.

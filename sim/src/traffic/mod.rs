@@ -5,15 +5,11 @@ pub(crate) mod metrics;
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
-use opentelemetry_proto::tonic::resource::v1::Resource;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
-use prost::Message;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
 use tributary_edge::TraceResponse;
 use tributary_model::Tenant;
 use tributary_oracle::WINDOW_MS;
+use tributary_traffic::otlp::{self, encode_traces, integer, resource_spans, status, text};
 
 use crate::clock::{LONGEST_STEP_S, now_ns};
 use crate::oracle::{CROWDED, FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
@@ -75,7 +71,7 @@ pub(crate) fn request(number: usize) -> Sent {
     if rng.gen_ratio(1, 8) {
         spans.extend(borderline(&tenant, number));
     }
-    Sent { tenant, body: encode(&spans).into(), spans, marker }
+    Sent { tenant, body: encode(&spans), spans, marker }
 }
 
 /// A request with one ordinary span of each service, which ends now.
@@ -93,7 +89,7 @@ pub(crate) fn plain_request(services: &[String]) -> Bytes {
         pod: None,
         tokens: None,
     };
-    encode(&Vec::from_iter(services.iter().map(plain))).into()
+    encode(&Vec::from_iter(services.iter().map(plain)))
 }
 
 fn span(tenant: &Tenant) -> SentSpan {
@@ -174,47 +170,30 @@ fn end() -> (u64, Limits) {
     }
 }
 
-fn encode(spans: &[SentSpan]) -> Vec<u8> {
-    let resource_spans = spans.iter().map(|span| ResourceSpans {
-        resource: Some(Resource {
-            attributes: [text("service.name", &span.service)]
-                .into_iter()
-                .chain(span.pod.map(|pod| text("k8s.pod.name", pod)))
-                .collect(),
-            ..Default::default()
-        }),
-        scope_spans: vec![ScopeSpans {
-            spans: vec![Span {
-                name: span.name.clone(),
-                kind: span.kind,
-                trace_state: match span.calls {
-                    2 => "ot=th:8",
-                    4 => "ot=th:c",
-                    _ => "",
-                }
-                .into(),
-                attributes: span.tokens.map_or(Vec::new(), |tokens| {
-                    vec![
-                        text("gen_ai.request.model", MODEL),
-                        attribute("gen_ai.usage.input_tokens", Value::IntValue(tokens as i64)),
-                    ]
-                }),
-                status: span.status.map(|code| Status { code, ..Default::default() }),
-                start_time_unix_nano: span.start_ns,
-                end_time_unix_nano: span.end_ns,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    });
-    ExportTraceServiceRequest { resource_spans: resource_spans.collect() }.encode_to_vec()
+fn encode(spans: &[SentSpan]) -> Bytes {
+    encode_traces(spans.iter().map(to_otlp)).into()
 }
 
-fn attribute(key: &str, value: Value) -> KeyValue {
-    KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..Default::default() }
-}
-
-fn text(key: &str, text: &str) -> KeyValue {
-    attribute(key, Value::StringValue(text.into()))
+fn to_otlp(sent: &SentSpan) -> ResourceSpans {
+    let trace_state = match sent.calls {
+        2 => "ot=th:8",
+        4 => "ot=th:c",
+        _ => "",
+    };
+    let usage = |tokens: u64| {
+        vec![
+            text("gen_ai.request.model", MODEL),
+            integer("gen_ai.usage.input_tokens", tokens as i64),
+        ]
+    };
+    let span = Span {
+        kind: sent.kind,
+        trace_state: trace_state.into(),
+        attributes: sent.tokens.map(usage).unwrap_or_default(),
+        status: sent.status.map(status),
+        ..otlp::span(&sent.name, sent.start_ns, sent.end_ns)
+    };
+    let mut attributes = vec![text("service.name", &sent.service)];
+    attributes.extend(sent.pod.map(|pod| text("k8s.pod.name", pod)));
+    resource_spans(attributes, [span])
 }

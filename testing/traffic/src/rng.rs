@@ -1,5 +1,8 @@
 //! SplitMix64, a small generator whose numbers do not change with the version of a library.
 
+use std::ops::Range;
+
+/// A seeded random number generator, with the distributions that traffic needs.
 pub struct Rng(u64);
 
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -22,6 +25,23 @@ impl Rng {
     /// Draws a number below `end`, which must not be 0.
     pub fn below(&mut self, end: usize) -> usize {
         ((u128::from(self.next_u64()) * end as u128) >> 64) as usize
+    }
+
+    /// Draws a number of a range, which must not be empty.
+    pub fn between(&mut self, range: Range<u64>) -> u64 {
+        range.start + self.below((range.end - range.start) as usize) as u64
+    }
+
+    /// Draws one of the choices, of which there must be at least one.
+    pub fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
+    }
+
+    /// Shuffles the items, by the Fisher-Yates method.
+    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+        for last in (1..items.len()).rev() {
+            items.swap(last, self.below(last + 1));
+        }
     }
 
     pub fn one_in(&mut self, n: usize) -> bool {

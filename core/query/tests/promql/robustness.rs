@@ -3,6 +3,7 @@
 use crate::support::MemorySource;
 use tributary_model::{Labels, Tenant};
 use tributary_query::{Engine, Error, Params, Steps};
+use tributary_traffic::Rng;
 
 const SEEDS: [&str; 10] = [
     r#"sum by (le, "a b") (rate(a_bucket{job=~"a.*",b!='c'}[5m] offset -1m)) / 2"#,
@@ -50,36 +51,24 @@ const PIECES: [&str; 30] = [
     "sum(",
 ];
 
-/// Pseudo-random numbers, the same in every run.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % limit as u64) as usize
-    }
-
-    fn mutated(&mut self, seed: &str) -> String {
-        let mut text: Vec<char> = seed.chars().collect();
-        for _ in 0..=self.below(6) {
-            let at = self.below(text.len() + 1);
-            let until = (at + self.below(8)).min(text.len());
-            match self.below(3) {
-                0 => drop(text.drain(at..until)),
-                1 => {
-                    let copy: Vec<char> = text[at..until].to_vec();
-                    let to = self.below(text.len() + 1);
-                    text.splice(to..to, copy);
-                }
-                _ => {
-                    text.splice(at..until, PIECES[self.below(PIECES.len())].chars());
-                }
+fn mutated(seed: &str, rng: &mut Rng) -> String {
+    let mut text: Vec<char> = seed.chars().collect();
+    for _ in 0..=rng.below(6) {
+        let at = rng.below(text.len() + 1);
+        let until = (at + rng.below(8)).min(text.len());
+        match rng.below(3) {
+            0 => drop(text.drain(at..until)),
+            1 => {
+                let copy: Vec<char> = text[at..until].to_vec();
+                let to = rng.below(text.len() + 1);
+                text.splice(to..to, copy);
+            }
+            _ => {
+                text.splice(at..until, rng.one_of(&PIECES).chars());
             }
         }
-        text.into_iter().collect()
     }
+    text.into_iter().collect()
 }
 
 /// `PROMQL_FUZZ_ROUNDS` asks for more rounds.
@@ -96,10 +85,10 @@ async fn mutated_queries_are_answered_or_refused() {
     let tenant = Tenant::default();
     let params = Params::default();
     let steps = Steps { start: 0, end: 330_000, step: 30_000 };
-    let mut random = Random(0x9e37_79b9_7f4a_7c15);
+    let mut rng = Rng::new(1);
     let mut answered = 0;
     for round in 0..rounds.unwrap_or(1_500) {
-        let query = random.mutated(SEEDS[round % SEEDS.len()]);
+        let query = mutated(SEEDS[round % SEEDS.len()], &mut rng);
         let instant = engine.instant(&source, &tenant, &query, 300_000, &params).await;
         let range = engine.range(&source, &tenant, &query, steps, &params).await;
         for answer in [instant, range] {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::span::Event;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
+use opentelemetry_proto::tonic::trace::v1::{Span, Status};
 use parking_lot::Mutex;
 use prost::Message;
 use serde_json::{Value, json};
@@ -22,6 +22,7 @@ use tributary_proto::DecisionRelay;
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
 use tributary_receivers::{Consumer, Context, ExportRequest, IngestError, Prepared};
 use tributary_runtime::{Clock, Shutdown};
+use tributary_traffic::otlp::{encode_traces, without_resource};
 
 use super::record::Decision;
 use crate::*;
@@ -137,9 +138,7 @@ impl World {
 
 impl Running {
     async fn send(&self, tenant: &str, spans: Vec<Span>) -> Result<(), IngestError> {
-        let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
-        let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
-        let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
+        let body = encode_traces([without_resource(spans)]).into();
         let request = ExportRequest::new(Signal::Traces, Tenant::new(tenant).unwrap(), body);
         self.forwarding.consume(request).await.map(drop)
     }

@@ -22,9 +22,9 @@ use tributary_disk::Files;
 use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::{Signal, Tenant};
 use tributary_otlp::count_items;
-use tributary_otlp::fields::put_message;
 use tributary_receivers::IngestError;
 use tributary_runtime::Shutdown;
+use tributary_traffic::protobuf::nested;
 
 use crate::entry::{Audience, Entry};
 use crate::*;
@@ -211,15 +211,6 @@ fn entry_of(tenant: &str, request: Vec<u8>) -> Entry {
         is_gzip: false,
         body: request.into(),
     }
-}
-
-/// A message that has `content` inside the fields with these numbers.
-fn nested(path: &[u32], content: &[u8]) -> Vec<u8> {
-    path.iter().rev().fold(content.to_vec(), |inner, number| {
-        let mut outer = Vec::new();
-        put_message(&mut outer, *number, &inner);
-        outer
-    })
 }
 
 fn items_in(request: &Export) -> u64 {

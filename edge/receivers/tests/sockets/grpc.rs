@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
 use opentelemetry_proto::tonic::collector::logs::v1::logs_service_client::LogsServiceClient;
-use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::logs::v1::{LogRecord, ResourceLogs, ScopeLogs};
-use opentelemetry_proto::tonic::metrics::v1::{
-    Gauge, Metric, NumberDataPoint, ResourceMetrics, ScopeMetrics, metric,
-};
+use opentelemetry_proto::tonic::metrics::v1::{Gauge, NumberDataPoint, metric};
 use prost::Message;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -19,6 +16,7 @@ use tonic::Code;
 use tonic::codec::CompressionEncoding;
 use tributary_edge::Options as EdgeOptions;
 use tributary_receivers::serving::{Limits, Options, RetryInfo, RpcStatus, Timeouts};
+use tributary_traffic::otlp::{self, metrics_request};
 
 use crate::rig::{
     CallResult, FUTURE_S, Hook, Http2Client, LATE_S, LOGS, METRICS, Rig, TRACES, call, channel,
@@ -114,11 +112,8 @@ async fn an_empty_request_succeeds() {
 async fn invalid_metrics_and_all_logs_are_rejected_by_partial_success() {
     let rig = Rig::start(Options::default()).await;
     let data_points = vec![NumberDataPoint::default(); 3];
-    let data = Some(metric::Data::Gauge(Gauge { data_points }));
-    let scope =
-        ScopeMetrics { metrics: vec![Metric { data, ..Default::default() }], ..Default::default() };
-    let resource = ResourceMetrics { scope_metrics: vec![scope], ..Default::default() };
-    let request = ExportMetricsServiceRequest { resource_metrics: vec![resource] };
+    let gauge = otlp::metric("", metric::Data::Gauge(Gauge { data_points }));
+    let request = metrics_request(None, [gauge]);
     let mut client = MetricsServiceClient::new(channel(rig.grpc).await);
     let partial = client.export(request).await.unwrap().into_inner().partial_success.unwrap();
     assert_eq!(partial.rejected_data_points, 3);

@@ -44,10 +44,7 @@ async fn health_check_reports_known_services_as_serving_and_others_as_not_found(
 
 /// A request with an unknown field of this many bytes.
 fn padded(bytes: usize) -> Vec<u8> {
-    let mut message = vec![0x12];
-    prost::encoding::encode_varint(bytes as u64, &mut message);
-    message.resize(message.len() + bytes, 0);
-    message
+    tributary_traffic::protobuf::field(2, vec![0; bytes])
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span, Status};
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
 use tempfile::TempDir;
 use tokio::time::sleep;
 use tributary_edge::{Options, SampleDelivery, TraceRequest};
@@ -14,6 +14,7 @@ use tributary_proto::Digest;
 use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
 use tributary_store::View;
+use tributary_traffic::otlp::{service_spans, status};
 
 use crate::any_split::expected::REGION;
 use crate::any_split::sent::{BASE_NS, Sent, SentSpan};
@@ -22,7 +23,7 @@ use crate::kit::core::{Core, Proposal};
 use crate::kit::paused;
 use crate::kit::place::{NodeDisk, Place};
 use crate::kit::process::{EdgeProcess, identity};
-use crate::kit::requests::{numbered_span, of_service, request_of};
+use crate::kit::requests::{numbered_span, request_of};
 
 /// What a store holds in the end.
 #[derive(Debug)]
@@ -163,9 +164,9 @@ impl Scenario {
 fn encode(number: usize, span: &SentSpan) -> ResourceSpans {
     let encoded = Span {
         kind: span.kind,
-        status: span.status.map(|code| Status { code, ..Default::default() }),
+        status: span.status.map(status),
         start_time_unix_nano: span.start_ns,
         ..numbered_span(span.name, span.end_ns, number as u64)
     };
-    of_service(span.service, encoded)
+    service_spans(span.service, [encoded])
 }

@@ -13,12 +13,13 @@ use tributary_edge::{Options, Sample, SampleDelivery};
 use tributary_model::{Labels, Tenant};
 use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
+use tributary_traffic::otlp::service_spans;
 
 use crate::damage::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
 use crate::damage::journal::{DIR, Folder};
 use crate::kit::paused;
 use crate::kit::process::{EdgeProcess, identity};
-use crate::kit::requests::{numbered_span, of_service, request_of};
+use crate::kit::requests::{numbered_span, request_of};
 
 const SERVICES: [&str; 7] = ["cart", "pay", "mail", "search", "stock", "login", "ads"];
 const WINDOW_MS: i64 = 10_000;
@@ -157,7 +158,7 @@ impl Scenario {
             let end_ms = (end_ns / 1_000_000) as i64;
             let window = end_ms.div_euclid(WINDOW_MS) * WINDOW_MS + WINDOW_MS;
             *counts.entry((service.to_owned(), window)).or_default() += 1;
-            of_service(service, numbered_span("", end_ns, number))
+            service_spans(service, [numbered_span("", end_ns, number)])
         });
         let request = request_of(resource_spans);
         let answer = process.handle.ingest(request).await.expect("a request is acked");

@@ -13,9 +13,10 @@ use tributary_edge::{Edge, EdgeHandle, Options};
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_runtime::testing::TokioClock;
 use tributary_runtime::{Clock, Metric};
+use tributary_traffic::otlp::resource_spans;
 
 use crate::kit::process::{Task, identity};
-use crate::kit::requests::{numbered_request, request_of, resource, span};
+use crate::kit::requests::{numbered_request, request_of, span};
 use crate::kit::world::{BASE_NS, World};
 
 /// A core that does not answer until the channel holds `true`.
@@ -62,7 +63,7 @@ async fn spans_that_end_before_they_begin_are_counted() {
     let world = World::start(Options::default()).await;
     let now = world.clock.now_ns();
     let starting_at = |start_time_unix_nano| Span { start_time_unix_nano, ..span("", now) };
-    let request = request_of([resource(&[], [now + 1, now, now - 1].map(starting_at).into())]);
+    let request = request_of([resource_spans([], [now + 1, now, now - 1].map(starting_at))]);
     world.edge.ingest(request.clone()).await.expect("is acked");
     // A repeat counts nothing.
     world.edge.ingest(request).await.expect("is acked");

@@ -6,13 +6,13 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::metrics::v1::exponential_histogram_data_point::Buckets;
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
 use opentelemetry_proto::tonic::metrics::v1::{
     ExponentialHistogram, ExponentialHistogramDataPoint, Gauge, Histogram, HistogramDataPoint,
-    Metric, NumberDataPoint,
+    NumberDataPoint,
 };
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
@@ -21,6 +21,8 @@ use tributary_access::{Access, Limits, Retention, TenantRegistry, TenantSpec};
 use tributary_edge::Options;
 use tributary_model::{DeltaSet, METRIC_NAME, OtlpMetrics, Signal, Tenant};
 use tributary_receivers::{Consumer, ExportRequest, IngestError, MemoryLimits, PartialSuccess};
+use tributary_traffic::otlp::{self, text};
+use tributary_traffic::protobuf::field;
 
 use crate::kit::world::{BASE_NS, FLUSHED, World};
 
@@ -117,7 +119,7 @@ async fn a_bad_item_costs_only_itself() {
         block(&resource(&[("service.name", "cart"), (key, value)]), &gauge("own", vec![point("a")]))
     };
     let of_point = |bad| block(&plain(), &gauge("own", vec![bad, point("a")]));
-    let broken_metric = [field(2, &[0x0a, 0x7f]), gauge("own", vec![point("a")])].concat();
+    let broken_metric = [field(2, [0x0a, 0x7f]), gauge("own", vec![point("a")])].concat();
     for (bad, reason, rejected, stored) in [
         (of_point(point(SPOILED)), "invalid_protobuf", 1, 1),
         (of_point(point(&long)), "otlp_point_bytes", 1, 1),
@@ -321,31 +323,18 @@ fn gauge(name: &str, data_points: Vec<NumberDataPoint>) -> Vec<u8> {
 
 /// A metric as a field of its scope.
 fn metric(name: &str, data: Data) -> Vec<u8> {
-    let metric = Metric { name: name.into(), data: Some(data), ..Default::default() };
-    field(2, &metric.encode_to_vec())
+    field(2, otlp::metric(name, data).encode_to_vec())
 }
 
 fn resource(pairs: &[(&str, &str)]) -> Resource {
-    Resource { attributes: attributes(pairs), ..Default::default() }
+    otlp::resource(attributes(pairs))
 }
 
 /// A request with one resource. Several can be joined.
 fn block(resource: &Resource, metrics: &[u8]) -> Vec<u8> {
-    field(1, &[field(1, &resource.encode_to_vec()), field(2, metrics)].concat())
-}
-
-fn field(number: u8, content: &[u8]) -> Vec<u8> {
-    let mut encoded = vec![(number << 3) | 2];
-    prost::encode_length_delimiter(content.len(), &mut encoded).expect("a vector has room");
-    encoded.extend_from_slice(content);
-    encoded
+    field(1, [field(1, resource.encode_to_vec()), field(2, metrics)].concat())
 }
 
 fn attributes(pairs: &[(&str, &str)]) -> Vec<KeyValue> {
-    let attribute = |&(key, value): &(&str, &str)| KeyValue {
-        key: key.into(),
-        value: Some(AnyValue { value: Some(any_value::Value::StringValue(value.into())) }),
-        ..Default::default()
-    };
-    pairs.iter().map(attribute).collect()
+    pairs.iter().map(|(key, value)| text(key, value)).collect()
 }

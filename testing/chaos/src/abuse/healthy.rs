@@ -7,13 +7,14 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
-use rand::SeedableRng;
 use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tributary_test_client::Protocol;
+use tributary_traffic::corner_cases::{Groups, Tally, draw_recent};
 
-use crate::load::{Groups, How, Outcome, Ports, Request, Tally, Wire, draw_recent};
+use crate::load::{How, Outcome, Ports, Request, Wire};
 
 const SPANS: usize = 512;
 /// Together they send 50 requests a second by gRPC and 10 by HTTP.
@@ -152,7 +153,7 @@ impl Connection {
     fn draw(&mut self) -> Request {
         let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos());
         let now_ns = u64::try_from(now_ns).unwrap_or(u64::MAX);
-        Request::new(draw_recent(&self.groups, SPANS, now_ns, &mut self.rng))
+        Request::new(draw_recent(&self.groups, SPANS, now_ns, self.rng.r#gen()))
     }
 
     /// Sends the request until it is acknowledged. Returns false if it never was.

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use tributary_traffic::corner_cases::Groups;
 
 use super::crowd::{Counted, Crowd};
 use super::healthy::{Acked, Healthy};
@@ -11,7 +12,6 @@ use super::latency::Latency;
 use super::options::{Kind, Options};
 use super::process::{Memory, Process, Watch, allow_open_files};
 use super::report::{Half, Report};
-use crate::load::Groups;
 use crate::oracle::Oracle;
 use crate::server::Server;
 

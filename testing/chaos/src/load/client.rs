@@ -15,9 +15,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
+use tributary_traffic::corner_cases::{self, Groups, Tally};
 
 use super::request::Request;
-use super::spans::{self, Groups, Tally};
 use super::wire::{How, Outcome, Ports, Wire};
 
 /// Acked requests that may be sent once more, as if their answer had been lost.
@@ -147,7 +147,7 @@ impl Client {
     fn draw(&mut self) -> Request {
         let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos());
         let now_ns = u64::try_from(now_ns).unwrap_or(u64::MAX);
-        let drawn = spans::draw(&self.groups, self.run_began_ns, now_ns, &mut self.rng);
+        let drawn = corner_cases::draw(&self.groups, self.run_began_ns, now_ns, self.rng.r#gen());
         Request::new(drawn)
     }
 

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::Context;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tributary_traffic::corner_cases::{Groups, Tally};
 
 use super::client::{Client, Seen};
-use super::spans::{Groups, Tally};
 use super::wire::Ports;
 
 pub(crate) struct Crew {

@@ -1,14 +1,12 @@
-//! The clients, which generate spans, send them with retries and hang-ups, and keep the expected
+//! The clients, which send generated spans with retries and hang-ups, and keep the expected
 //! counts.
 
 mod client;
 mod crew;
 mod request;
-mod spans;
 mod wire;
 
 pub(crate) use self::client::Seen;
 pub(crate) use self::crew::Crew;
 pub(crate) use self::request::Request;
-pub(crate) use self::spans::{GroupId, Groups, Series, Tally, draw_recent};
 pub(crate) use self::wire::{How, Outcome, Ports, Wire};

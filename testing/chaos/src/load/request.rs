@@ -2,12 +2,10 @@
 
 use std::time::Instant;
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use prost::Message;
 use tributary_oracle::{Delta, WindowEnd};
 use tributary_test_client::Body;
-
-use super::spans::{Drawn, GroupId, Tally};
+use tributary_traffic::corner_cases::{Drawn, GroupId, Tally};
+use tributary_traffic::otlp::encode_traces;
 
 #[derive(Debug)]
 pub(crate) struct Request {
@@ -23,8 +21,7 @@ pub(crate) struct Request {
 impl Request {
     pub(crate) fn new(drawn: Drawn) -> Self {
         let Drawn { spans, deltas, rejected } = drawn;
-        let message = ExportTraceServiceRequest { resource_spans: spans }.encode_to_vec();
-        let body = Body::new(&message, None);
+        let body = Body::new(&encode_traces(spans), None);
         Request { body, rejected, deltas, first_sent: None, unanswered: 0 }
     }
 

@@ -6,9 +6,9 @@ use anyhow::{Context, bail};
 use serde_json::Value;
 use tributary_oracle::{BOUNDS_MS, BUCKETS, WINDOW_MS, WindowEnd};
 use tributary_test_client::{Response, get};
+use tributary_traffic::corner_cases::{GroupId, Groups, Series};
 
 use super::compare::{Answers, Field};
-use crate::load::{GroupId, Groups, Series};
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const LATENCY: &str = "llm_traces_span_metrics_latency";

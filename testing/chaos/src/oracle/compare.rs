@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use tributary_oracle::{BOUNDS_MS, BUCKETS, Delta, WindowEnd};
+use tributary_traffic::corner_cases::{GroupId, Groups, Series, Tally};
 
 use super::Verdict;
-use crate::load::{GroupId, Groups, Series, Tally};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Field {

@@ -9,11 +9,11 @@ mod compare;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tributary_oracle::{WINDOW_MS, WindowEnd};
+use tributary_traffic::corner_cases::{Groups, Tally};
 
 use self::api::Api;
 pub(crate) use self::compare::Difference;
 use self::compare::{Answers, compare};
-use crate::load::{Groups, Tally};
 
 /// A window is flushed this long after its end.
 const GRACE: Duration = Duration::from_secs(2);

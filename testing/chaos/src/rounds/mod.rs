@@ -20,8 +20,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tributary_traffic::corner_cases::Groups;
 
-use crate::load::{Crew, Groups};
+use crate::load::Crew;
 use crate::options::{InjectedBug, Mode, Options};
 use crate::oracle::{self, Oracle};
 use crate::place::Place;

@@ -1,21 +1,12 @@
 //! Requests with OTLP metrics of each kind and temporality.
 
-use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 use opentelemetry_proto::tonic::metrics::v1::*;
-use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
+use tributary_traffic::otlp::{self, metrics_request, resource, text};
 
 pub(super) fn requests() -> Vec<Vec<u8>> {
-    let value = Some(AnyValue { value: Some(any_value::Value::StringValue("shop".into())) });
-    let attributes = || {
-        Vec::from(["service.name", "a"].map(|key| KeyValue {
-            key: key.into(),
-            value: value.clone(),
-            ..Default::default()
-        }))
-    };
+    let attributes = || vec![text("service.name", "shop"), text("a", "shop")];
     let number = NumberDataPoint {
         attributes: attributes(),
         time_unix_nano: 1 << 35,
@@ -71,22 +62,8 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
         ]
     });
     let request = |data| {
-        let metrics = vec![Metric {
-            name: "a.b".into(),
-            unit: "By/s".into(),
-            data: Some(data),
-            ..Default::default()
-        }];
-        let scope_metrics = vec![ScopeMetrics { metrics, ..Default::default() }];
-        let resource = Some(Resource { attributes: attributes(), ..Default::default() });
-        ExportMetricsServiceRequest {
-            resource_metrics: vec![ResourceMetrics {
-                resource,
-                scope_metrics,
-                ..Default::default()
-            }],
-        }
-        .encode_to_vec()
+        let metric = Metric { unit: "By/s".into(), ..otlp::metric("a.b", data) };
+        metrics_request(Some(resource(attributes())), [metric]).encode_to_vec()
     };
     kinds.chain([Data::Summary(Summary { data_points: vec![summary] })]).map(request).collect()
 }

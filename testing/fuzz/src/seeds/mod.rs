@@ -11,8 +11,8 @@ mod requests;
 use anyhow::Context;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use prost::Message;
+use tributary_traffic::otlp::{attribute, integer, text};
 use tributary_traffic::spans::{self, Shape};
 
 /// The arrival time of requests.
@@ -81,17 +81,12 @@ fn calls_to_models() -> Vec<u8> {
     for (span, state) in
         spans.zip(["", "ot=th:e666", "a=b,ot=rv:0123456789abcd;th:8", "ot=th:fffff"])
     {
-        let values = [
-            ("gen_ai.request.model", Value::StringValue("model".into())),
-            ("gen_ai.usage.input_tokens", Value::IntValue(1200)),
-            ("gen_ai.usage.completion_tokens", Value::DoubleValue(30.0)),
-        ];
         span.trace_state = state.into();
-        span.attributes.extend(values.map(|(key, value)| KeyValue {
-            key: key.into(),
-            value: Some(AnyValue { value: Some(value) }),
-            ..KeyValue::default()
-        }));
+        span.attributes.extend([
+            text("gen_ai.request.model", "model"),
+            integer("gen_ai.usage.input_tokens", 1200),
+            attribute("gen_ai.usage.completion_tokens", Value::DoubleValue(30.0)),
+        ]);
     }
     request.encode_to_vec()
 }

@@ -1,7 +1,7 @@
 //! Seeds of queries, rule files, remote write requests and frames of the link.
 
 use prost::Message;
-use prost::encoding::{bytes, double, int64, uint32};
+use prost::encoding::{int64, uint32};
 use tributary_model::{
     BatchWriter, Delta, DeltaSet, Group, GroupContent, Layout, RequestSamplesBuilder, Tenant,
     WindowEnd,
@@ -10,6 +10,7 @@ use tributary_proto::link::{Hello, LinkRequest, Propose, ProposeBundle, RequestK
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
+use tributary_traffic::protobuf::{field, label, sample};
 use tributary_wal::encode_message;
 use tributary_wal::message::encode_bundle;
 
@@ -45,21 +46,9 @@ pub(super) fn rule_files() -> Vec<Vec<u8>> {
     templates.map(String::from).into_iter().chain(in_file).map(String::into_bytes).collect()
 }
 
-fn field(tag: u32, content: impl AsRef<[u8]>) -> Vec<u8> {
-    let mut field = Vec::new();
-    bytes::encode(tag, &content.as_ref().to_vec(), &mut field);
-    field
-}
-
 /// A message, and the same as a compressed body.
 pub(super) fn remote_write(is_version_2: bool) -> anyhow::Result<Vec<Vec<u8>>> {
-    let mut series = Vec::new();
-    for time_ms in [0, NOW_MS - 86_400_000, NOW_MS] {
-        let mut sample = Vec::new();
-        double::encode(1, &1.5, &mut sample);
-        int64::encode(2, &time_ms, &mut sample);
-        series.extend(field(2, sample));
-    }
+    let mut series = [0, NOW_MS - 86_400_000, NOW_MS].map(|time_ms| sample(1.5, time_ms)).concat();
     let mut histogram = [field(11, [8, 2, 16, 2]), field(12, [2, 4])].concat();
     let mut exemplar = Vec::new();
     int64::encode(15, &NOW_MS, &mut histogram);
@@ -76,8 +65,7 @@ pub(super) fn remote_write(is_version_2: bool) -> anyhow::Result<Vec<Vec<u8>>> {
         uint32::encode_packed(1, &[1, 2, 3, 4], &mut series);
         [texts.map(|text| field(4, text)).concat(), field(5, series)].concat()
     } else {
-        let label = |pair: &[&str]| field(1, [field(1, pair[0]), field(2, pair[1])].concat());
-        series.extend(texts[1..].chunks(2).flat_map(label));
+        series.extend(texts[1..].chunks(2).flat_map(|pair| label(pair[0], pair[1])));
         field(1, series)
     };
     let bodies =

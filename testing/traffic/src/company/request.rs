@@ -1,37 +1,28 @@
 //! Encodes spans as an OTLP request, with one resource for each pod.
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
-use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
-use opentelemetry_proto::tonic::trace::v1::{self as otlp, ResourceSpans, ScopeSpans, Status};
-use prost::Message;
+use opentelemetry_proto::tonic::trace::v1::{self as otlp, ResourceSpans};
 
 use super::parameters::Company;
 use super::span::{PORT, Peer, Role, Span, operation_name, service_name, version_name};
+use crate::otlp::{encode_traces, integer, resource_spans, status, text};
 
 pub fn request(company: &Company, mut spans: Vec<Span>) -> Vec<u8> {
     spans.sort_by_key(|span| span.instance);
     let by_pod = spans.chunk_by(|a, b| a.instance == b.instance);
-    let resource_spans = by_pod.map(|spans| of_pod(company, spans)).collect();
-    ExportTraceServiceRequest { resource_spans }.encode_to_vec()
+    encode_traces(by_pod.map(|spans| of_pod(company, spans)))
 }
 
 fn of_pod(company: &Company, spans: &[Span]) -> ResourceSpans {
     let instance = spans[0].instance;
-    let attributes = vec![
-        attribute("service.name", Value::StringValue(service_name(instance.service))),
-        attribute("service.version", Value::StringValue(version_name(instance.version))),
-        attribute("k8s.pod.name", Value::StringValue(instance.name())),
+    let attributes = [
+        text("service.name", &service_name(instance.service)),
+        text("service.version", &version_name(instance.version)),
+        text("k8s.pod.name", &instance.name()),
     ];
-    let spans = spans.iter().map(|span| to_otlp(company, span)).collect();
-    ResourceSpans {
-        resource: Some(Resource { attributes, ..Resource::default() }),
-        scope_spans: vec![ScopeSpans { spans, ..ScopeSpans::default() }],
-        ..ResourceSpans::default()
-    }
+    resource_spans(attributes, spans.iter().map(|span| to_otlp(company, span)))
 }
 
 fn to_otlp(company: &Company, span: &Span) -> otlp::Span {
@@ -39,7 +30,6 @@ fn to_otlp(company: &Company, span: &Span) -> otlp::Span {
         Role::Server => (SpanKind::Server, Vec::new()),
         Role::Client(peer) => (SpanKind::Client, peer_attributes(company, peer)),
     };
-    let failure = Status { code: StatusCode::Error.into(), ..Status::default() };
     otlp::Span {
         trace_id: span.trace_id.into(),
         span_id: span.id.into(),
@@ -49,24 +39,17 @@ fn to_otlp(company: &Company, span: &Span) -> otlp::Span {
         start_time_unix_nano: span.end_ns - span.duration_ns,
         end_time_unix_nano: span.end_ns,
         attributes,
-        status: span.has_failed.then_some(failure),
+        status: span.has_failed.then(|| status(StatusCode::Error.into())),
         ..otlp::Span::default()
     }
 }
 
 fn peer_attributes(company: &Company, peer: Peer) -> Vec<KeyValue> {
     match peer {
-        Peer::Service(callee) => {
-            vec![attribute("peer.service", Value::StringValue(service_name(callee)))]
-        }
+        Peer::Service(callee) => vec![text("peer.service", &service_name(callee))],
         Peer::Pod(pod) => vec![
-            attribute("server.address", Value::StringValue(company.address(pod).to_string())),
-            attribute("server.port", Value::IntValue(PORT.into())),
+            text("server.address", &company.address(pod).to_string()),
+            integer("server.port", PORT.into()),
         ],
     }
-}
-
-fn attribute(key: &str, value: Value) -> KeyValue {
-    let value = Some(AnyValue { value: Some(value) });
-    KeyValue { key: key.into(), value, ..KeyValue::default() }
 }

@@ -5,9 +5,8 @@
 
 use clap::{Args, value_parser};
 
-use super::names::{field, label};
-use super::remote_write::sample;
 use crate::Rng;
+use crate::protobuf::{field, label, sample};
 
 const MACHINES_PER_REQUEST: u64 = 10;
 const MODES: [&str; 8] = ["idle", "iowait", "irq", "nice", "softirq", "steal", "system", "user"];
@@ -68,9 +67,8 @@ impl Scrapes {
     }
 
     fn scrape(&mut self, machine: u64, time_ms: i64, message: &mut Vec<u8>) {
-        let mut target = Vec::new();
-        label("instance", &format!("machine-{machine}:9100"), &mut target);
-        label("job", "node", &mut target);
+        let instance = format!("machine-{machine}:9100");
+        let target = [label("instance", instance), label("job", "node")].concat();
         let values = &mut self.values[machine as usize * self.series.len()..];
         let mut encoded = Vec::new();
         for (series, value) in self.series.iter().zip(values) {
@@ -79,8 +77,8 @@ impl Scrapes {
             for labels in [&series.before, &target, &series.after] {
                 encoded.extend_from_slice(labels);
             }
-            sample(*value, time_ms, &mut encoded);
-            field(1, &encoded, message);
+            encoded.extend(sample(*value, time_ms));
+            message.extend(field(1, &encoded));
         }
     }
 }
@@ -109,11 +107,10 @@ impl Iterator for Scrapes {
 
 impl Series {
     fn new(name: &str, labels: &[(&str, &str)], kind: Kind) -> Self {
-        let mut series = Series { before: Vec::new(), after: Vec::new(), kind };
-        label("__name__", name, &mut series.before);
+        let mut series = Series { before: label("__name__", name), after: Vec::new(), kind };
         for (name, value) in labels {
             let side = if *name < "instance" { &mut series.before } else { &mut series.after };
-            label(name, value, side);
+            side.extend(label(name, value));
         }
         series
     }

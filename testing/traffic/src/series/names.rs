@@ -1,9 +1,9 @@
 //! The series of a group, under the shipped names, as they stand in a remote-write request.
 
-use prost::encoding::encode_varint;
-use tributary_oracle::{BOUNDS_MS, Delta};
+use tributary_oracle::{BOUNDS_MS, Delta, kind_name, status_name};
 
-use crate::spans::{Group, Kind, Status};
+use crate::protobuf::label;
+use crate::spans::Group;
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const LATENCY: &str = "llm_traces_span_metrics_latency";
@@ -35,44 +35,13 @@ fn labels(group: &Group, name: &str, le: Option<&str>) -> Vec<u8> {
         ("__name__", Some(name)),
         ("le", le),
         ("service_name", Some(&group.service)),
-        ("span_kind", Some(kind(group.kind))),
+        ("span_kind", Some(kind_name(group.kind as i32))),
         ("span_name", Some(&group.name)),
-        ("status_code", Some(status(group.status))),
+        ("status_code", Some(status_name(Some(group.status as i32)))),
     ] {
         if let Some(value) = value {
-            label(name, value, &mut out);
+            out.extend(label(name, value));
         }
     }
     out
-}
-
-pub(super) fn label(name: &str, value: &str, out: &mut Vec<u8>) {
-    let mut label = Vec::new();
-    field(1, name.as_bytes(), &mut label);
-    field(2, value.as_bytes(), &mut label);
-    field(1, &label, out);
-}
-
-/// A field of bytes: a text, or a message within another.
-pub(super) fn field(number: u64, bytes: &[u8], out: &mut Vec<u8>) {
-    encode_varint(number << 3 | 2, out);
-    encode_varint(bytes.len() as u64, out);
-    out.extend_from_slice(bytes);
-}
-
-fn kind(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Internal => "SPAN_KIND_INTERNAL",
-        Kind::Server => "SPAN_KIND_SERVER",
-        Kind::Client => "SPAN_KIND_CLIENT",
-        Kind::Producer => "SPAN_KIND_PRODUCER",
-        Kind::Consumer => "SPAN_KIND_CONSUMER",
-    }
-}
-
-fn status(status: Status) -> &'static str {
-    match status {
-        Status::Unset => "STATUS_CODE_UNSET",
-        Status::Error => "STATUS_CODE_ERROR",
-    }
 }

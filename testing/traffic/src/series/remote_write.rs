@@ -10,6 +10,7 @@ use super::feed::{Feed, Window};
 use super::names;
 use super::shape::Shape;
 use super::survey::Survey;
+use crate::protobuf::sample;
 
 /// Requests in time order, snappy as the protocol wants it. Each holds some windows of all groups.
 pub struct Requests {
@@ -88,7 +89,7 @@ impl Scraped {
             return;
         }
         for (samples, value) in self.samples.iter_mut().zip(names::values(&self.total)) {
-            sample(value, end_ms, samples);
+            samples.extend(sample(value, end_ms));
         }
     }
 
@@ -103,14 +104,6 @@ impl Scraped {
             }
         }
     }
-}
-
-pub(super) fn sample(value: f64, time_ms: i64, out: &mut Vec<u8>) {
-    let mut sample = vec![1 << 3 | 1];
-    sample.extend_from_slice(&value.to_le_bytes());
-    sample.push(2 << 3);
-    encode_varint(time_ms as u64, &mut sample);
-    names::field(2, &sample, out);
 }
 
 #[cfg(test)]

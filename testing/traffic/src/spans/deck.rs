@@ -16,16 +16,10 @@ impl Deck {
 
     pub(super) fn draw(&mut self, rng: &mut Rng) -> usize {
         if self.drawn == self.cards.len() {
-            shuffle(&mut self.cards, rng);
+            rng.shuffle(&mut self.cards);
             self.drawn = 0;
         }
         self.drawn += 1;
         self.cards[self.drawn - 1] as usize
-    }
-}
-
-pub(super) fn shuffle<T>(items: &mut [T], rng: &mut Rng) {
-    for last in (1..items.len()).rev() {
-        items.swap(last, rng.below(last + 1));
     }
 }

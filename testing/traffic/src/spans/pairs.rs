@@ -6,7 +6,6 @@
 use std::fmt::Write;
 
 use super::catalogue::Group;
-use super::deck::shuffle;
 use super::piece::Piece;
 use super::shape::Shape;
 use crate::Rng;
@@ -32,7 +31,7 @@ impl Pairs {
     pub(super) fn write(&mut self, span: &mut Piece, group: &Group, shape: &Shape, rng: &mut Rng) {
         let mut order = IN_ORDER;
         if shape.shuffled {
-            shuffle(&mut order, rng);
+            rng.shuffle(&mut order);
         }
         let distinct = shape.distinct_values;
         for which in order {
@@ -60,7 +59,7 @@ impl Pairs {
                     span.pair(FIELD, "client.address", self.text(format_args!("10.{a}.{b}.{c}")));
                 }
                 8 => {
-                    let agent = AGENTS[rng.below(AGENTS.len())];
+                    let agent = rng.one_of(&AGENTS);
                     let text = if distinct {
                         self.text(format_args!("{agent} {:06x}", rng.below(1 << 24)))
                     } else {

@@ -3,6 +3,8 @@
 //! A message inside another is written apart and then put in after its length. The positions that
 //! it marked move along with it.
 
+use prost::encoding::{encode_varint, encoded_len_varint};
+
 use super::request::Mark;
 
 #[derive(Default)]
@@ -24,7 +26,7 @@ impl Piece {
 
     pub(super) fn varint(&mut self, field: u32, value: u64) {
         self.tag(field, VARINT);
-        self.raw_varint(value);
+        encode_varint(value, &mut self.bytes);
     }
 
     pub(super) fn fixed32(&mut self, field: u32, value: u32) {
@@ -58,38 +60,30 @@ impl Piece {
 
     /// A `KeyValue` with a text.
     pub(super) fn pair(&mut self, field: u32, key: &str, value: &str) {
-        self.pair_head(field, key, 1 + varint_len(value.len() as u64) + value.len());
+        self.pair_head(field, key, 1 + encoded_len_varint(value.len() as u64) + value.len());
         self.text(1, value);
     }
 
     /// A `KeyValue` with an integer.
     pub(super) fn pair_int(&mut self, field: u32, key: &str, value: u64) {
-        self.pair_head(field, key, 1 + varint_len(value));
+        self.pair_head(field, key, 1 + encoded_len_varint(value));
         self.varint(3, value);
     }
 
     fn pair_head(&mut self, field: u32, key: &str, value_len: usize) {
-        let key_len = 1 + varint_len(key.len() as u64) + key.len();
-        self.head(field, key_len + 1 + varint_len(value_len as u64) + value_len);
+        let key_len = 1 + encoded_len_varint(key.len() as u64) + key.len();
+        self.head(field, key_len + 1 + encoded_len_varint(value_len as u64) + value_len);
         self.text(1, key);
         self.head(2, value_len);
     }
 
     fn head(&mut self, field: u32, len: usize) {
         self.tag(field, BYTES);
-        self.raw_varint(len as u64);
+        encode_varint(len as u64, &mut self.bytes);
     }
 
     fn tag(&mut self, field: u32, wire: u32) {
-        self.raw_varint(u64::from(field << 3 | wire));
-    }
-
-    fn raw_varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.bytes.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.bytes.push(value as u8);
+        encode_varint(u64::from(field << 3 | wire), &mut self.bytes);
     }
 
     fn room(&mut self, len: usize) -> u32 {
@@ -97,8 +91,4 @@ impl Piece {
         self.bytes.resize(self.bytes.len() + len, 0);
         at
     }
-}
-
-fn varint_len(value: u64) -> usize {
-    (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }

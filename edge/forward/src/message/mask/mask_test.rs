@@ -3,8 +3,9 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use tributary_model::Signal;
 use tributary_otlp::count_items;
-use tributary_otlp::fields::{put_message, value};
+use tributary_otlp::fields::value;
 use tributary_otlp::testing::json_to_protobuf;
+use tributary_traffic::protobuf::nested;
 
 use super::MaskError;
 use crate::Edits;
@@ -30,15 +31,6 @@ fn masking(masks: Value) -> Edits {
 
 fn encode(signal: Signal, request: &Value) -> Vec<u8> {
     json_to_protobuf(signal, request.to_string().as_bytes()).unwrap()
-}
-
-/// Wraps `content` in fields with these numbers, of which the first is the outermost.
-fn nested(path: &[u32], content: &[u8]) -> Vec<u8> {
-    path.iter().rfold(content.to_vec(), |content, number| {
-        let mut message = Vec::new();
-        put_message(&mut message, *number, &content);
-        message
-    })
 }
 
 fn text(key: &str, text: &str) -> Value {

@@ -1,40 +1,22 @@
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, ArrayValue, KeyValue};
-use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, ArrayValue};
+use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::Link;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use prost::Message;
 use tributary_model::{Sampling, SpanKind, StatusCode, WindowEnd};
+use tributary_traffic::otlp::{self, attribute, service_spans, status, trace_request};
 
 use super::oracle::{Folded, NOW, SECOND, TestWalker};
 use crate::group_table::TenantLimits;
 use crate::walker::{Config, MAX_CELLS, Tenant, WalkError};
 
-pub(crate) fn attribute(key: &str, value: Value) -> KeyValue {
-    KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..Default::default() }
-}
-
 pub(crate) fn span(name: &str, start_ns: u64, end_ns: u64) -> Span {
-    Span {
-        name: name.into(),
-        kind: 2,
-        start_time_unix_nano: start_ns,
-        end_time_unix_nano: end_ns,
-        status: Some(Status { code: 2, message: String::new() }),
-        ..Default::default()
-    }
+    Span { kind: 2, status: Some(status(2)), ..otlp::span(name, start_ns, end_ns) }
 }
 
 pub(crate) fn request(spans: Vec<Span>) -> ExportTraceServiceRequest {
-    let resource = Resource {
-        attributes: vec![attribute("service.name", Value::StringValue("shop".into()))],
-        ..Default::default()
-    };
-    let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
-    let resource_spans =
-        vec![ResourceSpans { resource: Some(resource), scope_spans, ..Default::default() }];
-    ExportTraceServiceRequest { resource_spans }
+    trace_request([service_spans("shop", spans)])
 }
 
 fn fold(config: &Config, bytes: &[u8]) -> Result<Folded, WalkError> {
@@ -285,13 +267,8 @@ fn bytes_that_are_not_utf8_become_replacement_characters() {
             ..span("MARK-NAME", NOW, NOW)
         },
     ]);
-    marked.resource_spans[0].resource = Some(Resource {
-        attributes: vec![
-            attribute("service.name", text("MARK-SERV")),
-            attribute("zone", text("MARK-ZONE")),
-        ],
-        ..Default::default()
-    });
+    let attributes = [otlp::text("service.name", "MARK-SERV"), otlp::text("zone", "MARK-ZONE")];
+    marked.resource_spans[0].resource = Some(otlp::resource(attributes));
     let bytes = marked.encode_to_vec();
     let mut test_walker = TestWalker::new(&config);
     for mark in marks {

@@ -1,20 +1,18 @@
 //! Tests of the exception that stands in for the `error.type` of a failed span.
 
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::Event;
 use prost::Message;
+use tributary_traffic::otlp::text;
 
-use super::counting::{attribute, request, span};
+use super::counting::{request, span};
 use super::oracle::{NOW, TestWalker};
 use crate::exception::{ERROR_TYPE, EXCEPTION_TYPE};
 use crate::walker::{Config, Tenant};
 
 fn failed_with(types: &[&str]) -> Span {
-    let event = |name: &&str| Event {
-        attributes: vec![attribute(EXCEPTION_TYPE, Value::StringValue((*name).into()))],
-        ..Event::default()
-    };
+    let event =
+        |name: &&str| Event { attributes: vec![text(EXCEPTION_TYPE, name)], ..Event::default() };
     Span { events: types.iter().map(event).collect(), ..span("a", NOW, NOW) }
 }
 
@@ -28,7 +26,7 @@ fn error_type(walker: &mut TestWalker, request: &[u8]) -> Option<String> {
 
 #[test]
 fn last_exception_of_a_failed_span_stands_in_for_a_missing_error_type() {
-    let own = vec![attribute(ERROR_TYPE, Value::StringValue("503".into()))];
+    let own = vec![text(ERROR_TYPE, "503")];
     let long = "x".repeat(70_000);
     let cases = [
         (failed_with(&[]), None),

@@ -5,8 +5,9 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
 use tributary_model::{AttributeSum, Family, Metric, Naming};
+use tributary_traffic::otlp::attribute;
 
-use super::counting::{attribute, request, span};
+use super::counting::{request, span};
 use super::oracle::{NOW, TestWalker};
 use crate::group_table::TenantLimits;
 use crate::walker::{Config, Tenant};

@@ -17,6 +17,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message;
 use tributary_model::{AttributeSum, Labels, Sampling};
+use tributary_traffic::{Rng, otlp};
 
 use super::oracle::{NOW, SECOND, TestWalker, expected};
 use crate::walker::*;
@@ -44,22 +45,6 @@ const RESOURCE_SPANS: Schema =
     Schema { messages: &[(1, &RESOURCE, false), (2, &SCOPE_SPANS, true)], scalars: &[(3, LENGTH)] };
 const REQUEST: Schema = Schema { messages: &[(1, &RESOURCE_SPANS, true)], scalars: &[] };
 
-pub(crate) struct Dice(pub(crate) u64);
-
-impl Dice {
-    pub(crate) fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ z >> 31) % sides
-    }
-
-    pub(crate) fn one_in(&mut self, sides: u64) -> bool {
-        self.roll(sides) == 0
-    }
-}
-
 /// A field: its number, its wire type, and its value without a length.
 type Field = (u32, u32, Vec<u8>);
 
@@ -85,7 +70,7 @@ fn fields(message: &[u8]) -> Vec<Field> {
     found
 }
 
-fn varint(out: &mut Vec<u8>, value: u64, dice: &mut Dice) {
+fn varint(out: &mut Vec<u8>, value: u64, rng: &mut Rng) {
     let mut bytes = Vec::new();
     let mut rest = value;
     while rest >= 0x80 {
@@ -93,8 +78,8 @@ fn varint(out: &mut Vec<u8>, value: u64, dice: &mut Dice) {
         rest >>= 7;
     }
     bytes.push(rest as u8);
-    if dice.one_in(6) {
-        let longer = bytes.len() + dice.roll(11 - bytes.len() as u64) as usize;
+    if rng.one_in(6) {
+        let longer = bytes.len() + rng.below(11 - bytes.len());
         while bytes.len() < longer {
             *bytes.last_mut().expect("one at least") |= 0x80;
             bytes.push(0);
@@ -103,64 +88,64 @@ fn varint(out: &mut Vec<u8>, value: u64, dice: &mut Dice) {
     out.extend(bytes);
 }
 
-fn write(out: &mut Vec<u8>, (number, wire_type, value): &Field, dice: &mut Dice) {
-    varint(out, u64::from(number << 3 | wire_type), dice);
+fn write(out: &mut Vec<u8>, (number, wire_type, value): &Field, rng: &mut Rng) {
+    varint(out, u64::from(number << 3 | wire_type), rng);
     match *wire_type {
         VARINT => {
-            varint(out, u64::from_le_bytes(value[..8].try_into().expect("eight")), dice);
+            varint(out, u64::from_le_bytes(value[..8].try_into().expect("eight")), rng);
         }
         LENGTH => {
-            varint(out, value.len() as u64, dice);
+            varint(out, value.len() as u64, rng);
             out.extend(value);
         }
         _ => out.extend(value),
     }
 }
 
-fn unknown(out: &mut Vec<u8>, dice: &mut Dice, depth: u32) {
-    let number = 1000 + dice.roll(100) as u32;
-    match dice.roll(5) {
-        0 => write(out, &(number, VARINT, dice.0.to_le_bytes().to_vec()), dice),
-        1 => write(out, &(number, FIXED64, vec![0xff; 8]), dice),
-        2 => write(out, &(number, LENGTH, vec![0xff; 5]), dice),
+fn unknown(out: &mut Vec<u8>, rng: &mut Rng, depth: u32) {
+    let number = 1000 + rng.below(100) as u32;
+    match rng.below(5) {
+        0 => write(out, &(number, VARINT, rng.next_u64().to_le_bytes().to_vec()), rng),
+        1 => write(out, &(number, FIXED64, vec![0xff; 8]), rng),
+        2 => write(out, &(number, LENGTH, vec![0xff; 5]), rng),
         3 => {
-            varint(out, u64::from(number << 3 | 5), dice);
+            varint(out, u64::from(number << 3 | 5), rng);
             out.extend([1, 2, 3, 4]);
         }
         _ => {
-            varint(out, u64::from(number << 3 | 3), dice);
+            varint(out, u64::from(number << 3 | 3), rng);
             if depth < 3 {
-                unknown(out, dice, depth + 1);
+                unknown(out, rng, depth + 1);
             }
-            varint(out, u64::from(number << 3 | 4), dice);
+            varint(out, u64::from(number << 3 | 4), rng);
         }
     }
 }
 
 /// Encodes the same message in another way.
-fn rewritten(message: &[u8], schema: &Schema, dice: &mut Dice) -> Vec<u8> {
+fn rewritten(message: &[u8], schema: &Schema, rng: &mut Rng) -> Vec<u8> {
     let mut all = Vec::new();
     for (number, wire_type, value) in fields(message) {
         let of_message = schema.messages.iter().find(|(field, ..)| *field == number);
         if let Some((_, inner, is_repeated)) = of_message {
             let inner_fields = fields(&value);
-            let cut = if *is_repeated || inner_fields.is_empty() || !dice.one_in(3) {
+            let cut = if *is_repeated || inner_fields.is_empty() || !rng.one_in(3) {
                 inner_fields.len()
             } else {
-                dice.roll(inner_fields.len() as u64 + 1) as usize
+                rng.below(inner_fields.len() + 1)
             };
             for piece in [&inner_fields[..cut], &inner_fields[cut..]] {
                 if piece.is_empty() && cut != 0 && cut != inner_fields.len() {
                     continue;
                 }
                 let mut bytes = Vec::new();
-                piece.iter().for_each(|field| write(&mut bytes, field, &mut Dice(3)));
+                piece.iter().for_each(|field| write(&mut bytes, field, &mut Rng::new(3)));
                 if !(piece.is_empty() && cut == inner_fields.len() && cut > 0) {
-                    all.push((number, wire_type, rewritten(&bytes, inner, dice)));
+                    all.push((number, wire_type, rewritten(&bytes, inner, rng)));
                 }
             }
         } else {
-            if schema.scalars.contains(&(number, wire_type)) && dice.one_in(5) {
+            if schema.scalars.contains(&(number, wire_type)) && rng.one_in(5) {
                 let other = match wire_type {
                     LENGTH => b"other".to_vec(),
                     _ => 77u64.to_le_bytes().to_vec(),
@@ -173,14 +158,14 @@ fn rewritten(message: &[u8], schema: &Schema, dice: &mut Dice) -> Vec<u8> {
     // Shuffle the fields, but keep those with the same number in order.
     let mut out = Vec::new();
     while !all.is_empty() {
-        let drawn = if dice.one_in(3) { dice.roll(all.len() as u64) as usize } else { 0 };
+        let drawn = if rng.one_in(3) { rng.below(all.len()) } else { 0 };
         let number = all[drawn].0;
         let first = all.iter().position(|field| field.0 == number).expect("it is one of them");
         let field = all.remove(first);
-        if dice.one_in(8) {
-            unknown(&mut out, dice, 0);
+        if rng.one_in(8) {
+            unknown(&mut out, rng, 0);
         }
-        write(&mut out, &field, dice);
+        write(&mut out, &field, rng);
     }
     out
 }
@@ -201,11 +186,7 @@ fn value() -> impl Strategy<Value = Option<AnyValue>> {
     });
     let pair = (prop_oneof![Just("a"), Just("b"), Just("")], scalar.clone());
     let map = vec(pair, 0..3).prop_map(|pairs| {
-        let pair = |(key, value): (&str, Value)| KeyValue {
-            key: key.into(),
-            value: Some(AnyValue { value: Some(value) }),
-            ..Default::default()
-        };
+        let pair = |(key, value)| otlp::attribute(key, value);
         Value::KvlistValue(KeyValueList { values: pairs.into_iter().map(pair).collect() })
     });
     let any = prop_oneof![
@@ -261,15 +242,12 @@ fn spans() -> impl Strategy<Value = Span> {
     let state = prop_oneof![3 => Just(""), 1 => Just("ot=th:e666"), 1 => Just("a=b,ot=th:8"), 1 => Just("ot=th:?"), 1 => Just("ot=th:fff")];
     let parent = prop_oneof![Just(vec![]), Just(vec![4; 8]), Just(vec![0; 8]), Just(vec![4; 3])];
     let urls = vec!["http://a/1", "http://a/2", "http://a:81?b", "http://b", "a"];
-    let attributes =
-        (attributes(), proptest::option::of(proptest::sample::select(urls))).prop_map(
-            |(mut all, url)| {
-                all.extend(url.map(|url| {
-                    super::counting::attribute("http.url", Value::StringValue(url.into()))
-                }));
-                all
-            },
-        );
+    let attributes = (attributes(), proptest::option::of(proptest::sample::select(urls))).prop_map(
+        |(mut all, url)| {
+            all.extend(url.map(|url| otlp::text("http.url", url)));
+            all
+        },
+    );
     (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes, state, parent, events())
         .prop_map(
             |(
@@ -355,7 +333,7 @@ fn descending(message: &[u8], schema: &Schema) -> Vec<u8> {
     for (number, wire_type, value) in all {
         let of_message = schema.messages.iter().find(|(field, ..)| *field == number);
         let value = of_message.map_or(value.clone(), |(_, inner, _)| descending(&value, inner));
-        write(&mut out, &(number, wire_type, value), &mut Dice(3));
+        write(&mut out, &(number, wire_type, value), &mut Rng::new(3));
     }
     out
 }
@@ -379,7 +357,7 @@ proptest! {
     fn any_legal_encoding_is_read_as_prost_reads_it(request in requests(), seed: u64) {
         let config = config();
         let tenant = if seed % 4 == 0 { Tenant::new("second").expect("a name") } else { Tenant::default() };
-        let bytes = rewritten(&request.encode_to_vec(), &REQUEST, &mut Dice(seed));
+        let bytes = rewritten(&request.encode_to_vec(), &REQUEST, &mut Rng::new(seed));
         let read = ExportTraceServiceRequest::decode(&bytes[..]).expect("legal");
         let expected = Ok(expected(&read, &tenant, &config));
         let cold = TestWalker::new(&config).fold(&bytes, &tenant);
@@ -432,12 +410,9 @@ fn generated_encodings_differ() {
         status: Some(Status { code: 2, message: "m".into() }),
         ..Default::default()
     };
-    let scope_spans = vec![ScopeSpans { spans: vec![span; 4], ..Default::default() }];
-    let resource = Some(OtlpResource::default());
-    let resource_spans = vec![ResourceSpans { resource, scope_spans, ..Default::default() }];
-    let plain = ExportTraceServiceRequest { resource_spans }.encode_to_vec();
+    let plain = otlp::encode_traces([otlp::resource_spans([], vec![span; 4])]);
     let all: std::collections::BTreeSet<_> =
-        (0..50).map(|seed| rewritten(&plain, &REQUEST, &mut Dice(seed))).collect();
+        (0..50).map(|seed| rewritten(&plain, &REQUEST, &mut Rng::new(seed))).collect();
     assert_eq!(all.len(), 50);
     assert!(all.iter().any(|bytes| bytes.len() > plain.len() + 40));
 }

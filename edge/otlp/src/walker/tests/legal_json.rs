@@ -13,20 +13,21 @@ use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use proptest::prelude::*;
 use prost::Message;
+use tributary_traffic::{Rng, otlp};
 
-use super::legal_encodings::{Dice, WARM, config, requests};
+use super::legal_encodings::{WARM, config, requests};
 use super::oracle::{TestWalker, expected};
 use crate::walker::*;
 
 /// The name of a known field, and its value as JSON.
 type Field = (&'static str, String);
 
-fn space(dice: &mut Dice) -> &'static str {
-    if dice.one_in(8) { [" ", "\n", "\t", "\r\n  "][dice.roll(4) as usize] } else { "" }
+fn space(rng: &mut Rng) -> &'static str {
+    if rng.one_in(8) { [" ", "\n", "\t", "\r\n  "][rng.below(4)] } else { "" }
 }
 
-fn text(text: &str, dice: &mut Dice) -> String {
-    if dice.one_in(4) {
+fn text(text: &str, rng: &mut Rng) -> String {
+    if rng.one_in(4) {
         let escaped: String = text.encode_utf16().map(|unit| format!("\\u{unit:04X}")).collect();
         return format!("\"{escaped}\"");
     }
@@ -34,29 +35,29 @@ fn text(text: &str, dice: &mut Dice) -> String {
 }
 
 /// A 64-bit integer, as a number or as a text.
-fn long(number: impl ToString, dice: &mut Dice) -> String {
+fn long(number: impl ToString, rng: &mut Rng) -> String {
     let number = number.to_string();
-    if dice.one_in(2) { text(&number, dice) } else { number }
+    if rng.one_in(2) { text(&number, rng) } else { number }
 }
 
-fn double(number: f64, dice: &mut Dice) -> String {
+fn double(number: f64, rng: &mut Rng) -> String {
     match number {
         _ if number.is_nan() => "\"NaN\"".into(),
-        _ if dice.one_in(3) => format!("\"{number:e}\""),
-        _ if dice.one_in(3) => format!("{number:E}"),
+        _ if rng.one_in(3) => format!("\"{number:e}\""),
+        _ if rng.one_in(3) => format!("{number:E}"),
         _ => number.to_string(),
     }
 }
 
-fn list(items: Vec<String>, dice: &mut Dice) -> String {
+fn list(items: Vec<String>, rng: &mut Rng) -> String {
     let items: Vec<_> =
-        items.into_iter().map(|item| format!("{}{item}{}", space(dice), space(dice))).collect();
+        items.into_iter().map(|item| format!("{}{item}{}", space(rng), space(rng))).collect();
     format!("[{}]", items.join(","))
 }
 
 /// Some JSON value for a field that is not read.
-fn junk(dice: &mut Dice, depth: u32) -> String {
-    match dice.roll(if depth < 3 { 9 } else { 7 }) {
+fn junk(rng: &mut Rng, depth: u32) -> String {
+    match rng.below(if depth < 3 { 9 } else { 7 }) {
         0 => "null".into(),
         1 => "-12.5e-3".into(),
         2 => "true".into(),
@@ -64,8 +65,8 @@ fn junk(dice: &mut Dice, depth: u32) -> String {
         4 => r#"{"stringValue":"other","spans":[{}],"key":7}"#.into(),
         5 => "18446744073709551616".into(),
         6 => "[]".into(),
-        7 => list((0..dice.roll(4)).map(|_| junk(dice, depth + 1)).collect(), dice),
-        _ => format!(r#"{{"x":{},"x":{}}}"#, junk(dice, depth + 1), junk(dice, depth + 1)),
+        7 => list((0..rng.below(4)).map(|_| junk(rng, depth + 1)).collect(), rng),
+        _ => format!(r#"{{"x":{},"x":{}}}"#, junk(rng, depth + 1), junk(rng, depth + 1)),
     }
 }
 
@@ -76,176 +77,172 @@ fn snake(name: &str) -> String {
     parts.collect()
 }
 
-fn decoy(known: &[Field], dice: &mut Dice) -> (String, String) {
-    let name =
-        known.get(dice.roll(known.len().max(1) as u64) as usize).map_or("x", |known| known.0);
-    let name = match dice.roll(3) {
+fn decoy(known: &[Field], rng: &mut Rng) -> (String, String) {
+    let name = known.get(rng.below(known.len().max(1))).map_or("x", |known| known.0);
+    let name = match rng.below(3) {
         0 => name.to_ascii_uppercase(),
-        _ => ["unknown", "droppedSpansCount", "", "@type"][dice.roll(4) as usize].to_owned(),
+        _ => ["unknown", "droppedSpansCount", "", "@type"][rng.below(4)].to_owned(),
     };
-    (name, junk(dice, 0))
+    (name, junk(rng, 0))
 }
 
 /// An object with these fields, in this order or shuffled.
-fn object(known: Vec<Field>, in_order: bool, dice: &mut Dice) -> String {
-    let mut named = |name: &str| if dice.one_in(5) { snake(name) } else { name.to_owned() };
+fn object(known: Vec<Field>, in_order: bool, rng: &mut Rng) -> String {
+    let mut named = |name: &str| if rng.one_in(5) { snake(name) } else { name.to_owned() };
     let mut fields: Vec<(String, String)> =
         known.iter().map(|(name, value)| (named(name), value.clone())).collect();
     if !in_order {
-        for at in (1..fields.len()).rev() {
-            fields.swap(at, dice.roll(at as u64 + 1) as usize);
-        }
+        rng.shuffle(&mut fields);
     }
-    while dice.one_in(3) {
-        let at = dice.roll(fields.len() as u64 + 1) as usize;
-        fields.insert(at, decoy(&known, dice));
+    while rng.one_in(3) {
+        let at = rng.below(fields.len() + 1);
+        fields.insert(at, decoy(&known, rng));
     }
     let fields: Vec<_> = fields
         .into_iter()
         .map(|(name, value)| {
-            let [a, b, c, d] = [(); 4].map(|()| space(dice));
-            format!("{a}{}{b}:{c}{value}{d}", text(&name, dice))
+            let [a, b, c, d] = [(); 4].map(|()| space(rng));
+            format!("{a}{}{b}:{c}{value}{d}", text(&name, rng))
         })
         .collect();
     format!("{{{}}}", fields.join(","))
 }
 
 /// A field that may be left out, or be `null`, if it has its default value.
-fn unless(is_default: bool, name: &'static str, value: String, dice: &mut Dice) -> Option<Field> {
-    match dice.roll(3) {
+fn unless(is_default: bool, name: &'static str, value: String, rng: &mut Rng) -> Option<Field> {
+    match rng.below(3) {
         0 if is_default => None,
         1 if is_default => Some((name, "null".into())),
         _ => Some((name, value)),
     }
 }
 
-fn any_value(any: &AnyValue, dice: &mut Dice) -> String {
+fn any_value(any: &AnyValue, rng: &mut Rng) -> String {
     let mut fields = Vec::new();
-    if dice.one_in(6) {
+    if rng.one_in(6) {
         fields.push(("boolValue", "true".to_owned()));
     }
     match &any.value {
         None => fields.clear(),
         Some(value) => {
-            let field = kind(value, dice);
+            let field = kind(value, rng);
             fields.retain(|overridden| overridden.0 != field.0);
             fields.push(field);
-            if dice.one_in(6) {
+            if rng.one_in(6) {
                 fields.push(("bytesValue", "null".into()));
             }
         }
     }
-    object(fields, true, dice)
+    object(fields, true, rng)
 }
 
-fn kind(value: &Value, dice: &mut Dice) -> Field {
+fn kind(value: &Value, rng: &mut Rng) -> Field {
     match value {
-        Value::StringValue(value) => ("stringValue", text(value, dice)),
+        Value::StringValue(value) => ("stringValue", text(value, rng)),
         Value::BoolValue(flag) => ("boolValue", flag.to_string()),
-        Value::IntValue(number) => ("intValue", long(number, dice)),
-        Value::DoubleValue(number) => ("doubleValue", double(*number, dice)),
+        Value::IntValue(number) => ("intValue", long(number, rng)),
+        Value::DoubleValue(number) => ("doubleValue", double(*number, rng)),
         Value::BytesValue(bytes) => {
-            let engine =
-                [&STANDARD, &STANDARD_NO_PAD, &URL_SAFE, &URL_SAFE_NO_PAD][dice.roll(4) as usize];
-            ("bytesValue", text(&engine.encode(bytes), dice))
+            let engine = [&STANDARD, &STANDARD_NO_PAD, &URL_SAFE, &URL_SAFE_NO_PAD][rng.below(4)];
+            ("bytesValue", text(&engine.encode(bytes), rng))
         }
         Value::ArrayValue(array) => {
-            let items = array.values.iter().map(|item| any_value(item, dice)).collect();
-            ("arrayValue", values(items, dice))
+            let items = array.values.iter().map(|item| any_value(item, rng)).collect();
+            ("arrayValue", values(items, rng))
         }
         Value::KvlistValue(map) => {
-            let items = map.values.iter().map(|pair| attribute(pair, dice)).collect();
-            ("kvlistValue", values(items, dice))
+            let items = map.values.iter().map(|pair| attribute(pair, rng)).collect();
+            ("kvlistValue", values(items, rng))
         }
         Value::StringValueStrindex(at) => ("stringValueStrindex", at.to_string()),
     }
 }
 
-fn values(items: Vec<String>, dice: &mut Dice) -> String {
+fn values(items: Vec<String>, rng: &mut Rng) -> String {
     let is_empty = items.is_empty();
-    let items = list(items, dice);
-    let field = unless(is_empty, "values", items, dice);
-    object(field.into_iter().collect(), false, dice)
+    let items = list(items, rng);
+    let field = unless(is_empty, "values", items, rng);
+    object(field.into_iter().collect(), false, rng)
 }
 
-fn attribute(attribute: &KeyValue, dice: &mut Dice) -> String {
-    let key = text(&attribute.key, dice);
+fn attribute(attribute: &KeyValue, rng: &mut Rng) -> String {
+    let key = text(&attribute.key, rng);
     let mut fields: Vec<_> =
-        unless(attribute.key.is_empty(), "key", key, dice).into_iter().collect();
+        unless(attribute.key.is_empty(), "key", key, rng).into_iter().collect();
     match &attribute.value {
-        Some(value) => fields.push(("value", any_value(value, dice))),
-        None => fields.extend(unless(true, "value", "null".into(), dice)),
+        Some(value) => fields.push(("value", any_value(value, rng))),
+        None => fields.extend(unless(true, "value", "null".into(), rng)),
     }
-    object(fields, false, dice)
+    object(fields, false, rng)
 }
 
-fn attributes(attributes: &[KeyValue], dice: &mut Dice) -> Option<Field> {
-    let items = attributes.iter().map(|pair| attribute(pair, dice)).collect();
-    let items = list(items, dice);
-    unless(attributes.is_empty(), "attributes", items, dice)
+fn attributes(attributes: &[KeyValue], rng: &mut Rng) -> Option<Field> {
+    let items = attributes.iter().map(|pair| attribute(pair, rng)).collect();
+    let items = list(items, rng);
+    unless(attributes.is_empty(), "attributes", items, rng)
 }
 
-fn span(span: &Span, dice: &mut Dice) -> String {
-    let name = text(&span.name, dice);
-    let start = long(span.start_time_unix_nano, dice);
-    let end = long(span.end_time_unix_nano, dice);
+fn span(span: &Span, rng: &mut Rng) -> String {
+    let name = text(&span.name, rng);
+    let start = long(span.start_time_unix_nano, rng);
+    let end = long(span.end_time_unix_nano, rng);
     let status = span.status.as_ref().map(|status| {
-        let code = unless(status.code == 0, "code", status.code.to_string(), dice);
-        let message = ("message", text(&status.message, dice));
-        object(code.into_iter().chain([message]).collect(), false, dice)
+        let code = unless(status.code == 0, "code", status.code.to_string(), rng);
+        let message = ("message", text(&status.message, rng));
+        object(code.into_iter().chain([message]).collect(), false, rng)
     });
     let parent =
         span.parent_span_id.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
     let events = Vec::from_iter(span.events.iter().map(|event| {
-        let fields = attributes(&event.attributes, dice).into_iter().collect();
-        object(fields, false, dice)
+        let fields = attributes(&event.attributes, rng).into_iter().collect();
+        object(fields, false, rng)
     }));
     let known = [
-        unless(span.name.is_empty(), "name", name, dice),
-        unless(span.kind == 0, "kind", span.kind.to_string(), dice),
-        unless(span.start_time_unix_nano == 0, "startTimeUnixNano", start, dice),
-        unless(span.end_time_unix_nano == 0, "endTimeUnixNano", end, dice),
-        attributes(&span.attributes, dice),
-        unless(span.trace_state.is_empty(), "traceState", text(&span.trace_state, dice), dice),
-        unless(status.is_none(), "status", status.unwrap_or_else(|| "{}".into()), dice),
+        unless(span.name.is_empty(), "name", name, rng),
+        unless(span.kind == 0, "kind", span.kind.to_string(), rng),
+        unless(span.start_time_unix_nano == 0, "startTimeUnixNano", start, rng),
+        unless(span.end_time_unix_nano == 0, "endTimeUnixNano", end, rng),
+        attributes(&span.attributes, rng),
+        unless(span.trace_state.is_empty(), "traceState", text(&span.trace_state, rng), rng),
+        unless(status.is_none(), "status", status.unwrap_or_else(|| "{}".into()), rng),
         Some(("traceId", "\"5B8efff798038103D269b633813fc60c\"".into())),
-        unless(parent.is_empty(), "parentSpanId", format!("{parent:?}"), dice),
-        unless(events.is_empty(), "events", list(events, dice), dice),
+        unless(parent.is_empty(), "parentSpanId", format!("{parent:?}"), rng),
+        unless(events.is_empty(), "events", list(events, rng), rng),
     ];
-    object(known.into_iter().flatten().collect(), false, dice)
+    object(known.into_iter().flatten().collect(), false, rng)
 }
 
-fn scope_spans(scope: &ScopeSpans, dice: &mut Dice) -> String {
-    let spans = scope.spans.iter().map(|it| span(it, dice)).collect();
-    let spans = list(spans, dice);
+fn scope_spans(scope: &ScopeSpans, rng: &mut Rng) -> String {
+    let spans = scope.spans.iter().map(|it| span(it, rng)).collect();
+    let spans = list(spans, rng);
     let known = [
-        unless(scope.spans.is_empty(), "spans", spans, dice),
-        Some(("scope", object(Vec::new(), false, dice))),
-        Some(("schemaUrl", text(&scope.schema_url, dice))),
+        unless(scope.spans.is_empty(), "spans", spans, rng),
+        Some(("scope", object(Vec::new(), false, rng))),
+        Some(("schemaUrl", text(&scope.schema_url, rng))),
     ];
-    object(known.into_iter().flatten().collect(), false, dice)
+    object(known.into_iter().flatten().collect(), false, rng)
 }
 
-fn resource_spans(of_resource: &ResourceSpans, dice: &mut Dice) -> String {
-    let scopes = of_resource.scope_spans.iter().map(|scope| scope_spans(scope, dice)).collect();
-    let scopes = list(scopes, dice);
+fn resource_spans(of_resource: &ResourceSpans, rng: &mut Rng) -> String {
+    let scopes = of_resource.scope_spans.iter().map(|scope| scope_spans(scope, rng)).collect();
+    let scopes = list(scopes, rng);
     let resource = of_resource.resource.as_ref().map(|resource| {
-        let fields = attributes(&resource.attributes, dice).into_iter().collect();
-        object(fields, false, dice)
+        let fields = attributes(&resource.attributes, rng).into_iter().collect();
+        object(fields, false, rng)
     });
     let known = [
-        unless(of_resource.scope_spans.is_empty(), "scopeSpans", scopes, dice),
-        unless(resource.is_none(), "resource", resource.unwrap_or_else(|| "{}".into()), dice),
+        unless(of_resource.scope_spans.is_empty(), "scopeSpans", scopes, rng),
+        unless(resource.is_none(), "resource", resource.unwrap_or_else(|| "{}".into()), rng),
     ];
-    object(known.into_iter().flatten().collect(), false, dice)
+    object(known.into_iter().flatten().collect(), false, rng)
 }
 
-fn json(request: &ExportTraceServiceRequest, dice: &mut Dice) -> String {
-    let items = request.resource_spans.iter().map(|it| resource_spans(it, dice)).collect();
-    let items = list(items, dice);
-    let field = unless(request.resource_spans.is_empty(), "resourceSpans", items, dice);
-    let json = object(field.into_iter().collect(), false, dice);
-    format!("{}{json}{}", space(dice), space(dice))
+fn json(request: &ExportTraceServiceRequest, rng: &mut Rng) -> String {
+    let items = request.resource_spans.iter().map(|it| resource_spans(it, rng)).collect();
+    let items = list(items, rng);
+    let field = unless(request.resource_spans.is_empty(), "resourceSpans", items, rng);
+    let json = object(field.into_iter().collect(), false, rng);
+    format!("{}{json}{}", space(rng), space(rng))
 }
 
 /// A parent id of the wrong length is ignored in protobuf, and replaced by its hash in JSON.
@@ -268,7 +265,7 @@ proptest! {
     fn any_legal_json_is_read_as_protobuf(request in with_legal_parents(), seed: u64) {
         let config = config();
         let tenant = Tenant::default();
-        let json = json(&request, &mut Dice(seed));
+        let json = json(&request, &mut Rng::new(seed));
         let expected = Ok(expected(&request, &tenant, &config));
         let cold = TestWalker::new(&config).fold_json(json.as_bytes(), &tenant);
         prop_assert_eq!(&cold, &expected, "{}", json);
@@ -300,7 +297,7 @@ proptest! {
     ) {
         let config = config();
         let tenant = Tenant::default();
-        let good = json(&request, &mut Dice(seed));
+        let good = json(&request, &mut Rng::new(seed));
         let mut bytes = good.clone().into_bytes();
         for (at, byte) in flips {
             let at = at % bytes.len();
@@ -321,13 +318,9 @@ proptest! {
 
 #[test]
 fn generated_json_uses_all_variations() {
-    let span = Span { name: "n".into(), end_time_unix_nano: 7, ..Default::default() };
-    let scope_spans = vec![ScopeSpans { spans: vec![span; 4], ..Default::default() }];
-    let resource = Some(Default::default());
-    let resource_spans = vec![ResourceSpans { resource, scope_spans, ..Default::default() }];
-    let request = ExportTraceServiceRequest { resource_spans };
+    let request = otlp::trace_request([otlp::resource_spans([], vec![otlp::span("n", 0, 7); 4])]);
     let all: std::collections::BTreeSet<_> =
-        (0..50).map(|seed| json(&request, &mut Dice(seed))).collect();
+        (0..50).map(|seed| json(&request, &mut Rng::new(seed))).collect();
     assert_eq!(all.len(), 50);
     let is_there = |what: fn(&str) -> bool| all.iter().any(|json| what(json));
     assert!(is_there(|json| json.find("\"resource\"") > json.find("\"scopeSpans\"")));

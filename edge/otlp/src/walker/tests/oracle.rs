@@ -174,7 +174,7 @@ fn with_error_type(span: &Span) -> Span {
         && span.status.as_ref().is_some_and(|status| status.code == 2)
         && find(&span.attributes, "error.type").is_none()
     {
-        span.attributes.insert(0, super::counting::attribute("error.type", exception));
+        span.attributes.insert(0, tributary_traffic::otlp::attribute("error.type", exception));
     }
     span
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use prost::Message;
+use tributary_traffic::otlp;
 
-use super::counting::{attribute, request, span};
+use super::counting::{request, span};
 use super::oracle::{NOW, TestWalker};
 use crate::pod::{
     NAMESPACE, POD_NAME, POD_UID, Pod, PodKey, WORKLOAD, add_pod_attributes, missing_pod_bytes,
@@ -38,7 +38,7 @@ fn a_resource_gets_what_it_lacks_from_the_pod_that_it_names_or_else_from_the_sen
     ] {
         let mut request = request(vec![span("a", NOW - 1, NOW)]);
         let resource = request.resource_spans[0].resource.as_mut().unwrap();
-        let text = |(key, text): (&str, &str)| attribute(key, Value::StringValue(text.into()));
+        let text = |(key, text): (&str, &str)| otlp::text(key, text);
         resource.attributes.extend(own.map(text));
         let bytes = request.encode_to_vec();
         // The same bytes from another sender must not find the first one's pod in the cache.

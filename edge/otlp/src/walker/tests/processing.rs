@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
 use tributary_model::{Rename, SPAN_WEIGHT, SpanFilter, SpanProcessing};
 use tributary_span_names::{ServiceTemplates, Template, TemplateState};
+use tributary_traffic::otlp;
 
-use super::counting::{attribute, request, span};
+use super::counting::{request, span};
 use super::oracle::{NOW, TestWalker};
 use crate::ServiceNames;
 use crate::walker::{Config, Tenant};
 
 fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
-    let text = |(key, value): &(&str, &str)| attribute(key, Value::StringValue((*value).into()));
+    let text = |(key, value): &(&str, &str)| otlp::text(key, value);
     Span { attributes: attributes.iter().map(text).collect(), ..span(name, NOW - 1, NOW) }
 }
 

@@ -11,7 +11,7 @@ use http::Request;
 use http_body_util::{BodyExt, Full};
 pub(crate) use http2::{CallResult, Http2Client};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
+use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -36,6 +36,7 @@ use tributary_receivers::{
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
 use tributary_store::Options as StoreOptions;
+use tributary_traffic::otlp::{self, trace_request, without_resource};
 
 pub(crate) mod frames;
 mod http2;
@@ -213,18 +214,9 @@ pub(crate) fn spans(ages_s: &[i64]) -> ExportTraceServiceRequest {
     let trace_id = u128::from(NEXT.fetch_add(1, Ordering::Relaxed)).to_be_bytes().to_vec();
     let span = |age_s: &i64| {
         let end = NOW_S.checked_add_signed(-age_s).unwrap() * 1_000_000_000;
-        Span {
-            trace_id: trace_id.clone(),
-            name: "buy".into(),
-            kind: 2,
-            start_time_unix_nano: end - 5_000_000,
-            end_time_unix_nano: end,
-            ..Default::default()
-        }
+        Span { trace_id: trace_id.clone(), kind: 2, ..otlp::span("buy", end - 5_000_000, end) }
     };
-    let scope = ScopeSpans { spans: ages_s.iter().map(span).collect(), ..Default::default() };
-    let resource = ResourceSpans { scope_spans: vec![scope], ..Default::default() };
-    ExportTraceServiceRequest { resource_spans: vec![resource] }
+    trace_request([without_resource(ages_s.iter().map(span))])
 }
 
 pub(crate) const LATE_S: i64 = 31 * 86_400;

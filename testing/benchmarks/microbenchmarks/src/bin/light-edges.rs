@@ -15,11 +15,8 @@ use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use clap::Parser;
 use mimalloc::MiMalloc;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
-use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, TracesData};
-use prost::Message;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
 use tributary_client::GrpcRegistrar;
 use tributary_disk::real::{self, RealDisk};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards};
@@ -29,6 +26,7 @@ use tributary_link::{CongestionControl, Link, ProtocolErrors};
 use tributary_model::{Labels, Signal, Tenant};
 use tributary_receivers::{Consumer, ExportRequest};
 use tributary_runtime::{Clock, Shutdown, SystemClock};
+use tributary_traffic::otlp::{encode_traces, service_spans};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 #[global_allocator]
@@ -138,8 +136,7 @@ impl Arguments {
     /// A request with one span for each label set of an edge.
     fn spans(&self, edge: usize) -> Bytes {
         let services = (edge..self.services).step_by(self.tokens.len());
-        let resource_spans = services.map(|service| self.spans_of(service)).collect();
-        TracesData { resource_spans }.encode_to_vec().into()
+        encode_traces(services.map(|service| self.spans_of(service))).into()
     }
 
     fn spans_of(&self, service: usize) -> ResourceSpans {
@@ -157,17 +154,6 @@ impl Arguments {
                 ..Span::default()
             }
         };
-        let value = Some(any_value::Value::StringValue(format!("service-{service}")));
-        let name = KeyValue {
-            key: "service.name".into(),
-            value: Some(AnyValue { value }),
-            ..KeyValue::default()
-        };
-        let spans = (0..self.operations).map(span).collect();
-        ResourceSpans {
-            resource: Some(Resource { attributes: vec![name], ..Resource::default() }),
-            scope_spans: vec![ScopeSpans { spans, ..ScopeSpans::default() }],
-            ..ResourceSpans::default()
-        }
+        service_spans(&format!("service-{service}"), (0..self.operations).map(span))
     }
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use prost::encoding::encode_varint;
 use tributary_test_client::Body;
+use tributary_traffic::protobuf::field;
 
 use crate::abuse::Kind;
 
@@ -149,7 +151,7 @@ fn nested(tags: &[u8]) -> Vec<u8> {
     for _ in 0..LEVELS {
         for tag in tags.iter().rev() {
             let mut head = vec![*tag];
-            put_varint(backwards.len() as u64, &mut head);
+            encode_varint(backwards.len() as u64, &mut head);
             backwards.extend(head.iter().rev());
         }
     }
@@ -159,18 +161,18 @@ fn nested(tags: &[u8]) -> Vec<u8> {
 
 /// One span, with a resource attribute and an attribute of its own of this key and value.
 fn request_with(key: &str, value: Vec<u8>) -> Vec<u8> {
-    let attribute = [message(1, key.as_bytes()), message(2, &value)].concat();
-    let resource = message(1, &message(1, &attribute));
-    let span = [message(5, NAME.as_bytes()), message(9, &attribute)].concat();
-    let spans = message(2, &message(2, &span));
-    message(1, &[resource, spans].concat())
+    let attribute = [field(1, key), field(2, value)].concat();
+    let resource = field(1, field(1, &attribute));
+    let span = [field(5, NAME), field(9, &attribute)].concat();
+    let spans = field(2, field(2, span));
+    field(1, [resource, spans].concat())
 }
 
 /// Returns the prefix that makes a whole request of a text of `bytes` bytes, as the attribute of a
 /// span.
 fn before_text(bytes: u64) -> Vec<u8> {
-    let key = message(1, b"large");
-    let name = message(5, NAME.as_bytes());
+    let key = field(1, b"large");
+    let name = field(5, NAME);
     // From the inside out: a tag around all that is there, and what stands before it in the same
     // message.
     let steps: [(u8, &[u8]); 6] =
@@ -178,25 +180,10 @@ fn before_text(bytes: u64) -> Vec<u8> {
     steps.into_iter().fold(Vec::new(), |inside, (tag, before)| {
         let mut all = before.to_vec();
         all.push(tag);
-        put_varint(inside.len() as u64 + bytes, &mut all);
+        encode_varint(inside.len() as u64 + bytes, &mut all);
         all.extend(inside);
         all
     })
-}
-
-fn message(field: u8, content: &[u8]) -> Vec<u8> {
-    let mut message = vec![field << 3 | 2];
-    put_varint(content.len() as u64, &mut message);
-    message.extend(content);
-    message
-}
-
-fn put_varint(mut value: u64, into: &mut Vec<u8>) {
-    while value >= 0x80 {
-        into.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    into.push(value as u8);
 }
 
 #[cfg(test)]

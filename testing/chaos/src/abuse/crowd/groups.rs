@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
-use prost::Message;
+use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tributary_test_client::{Body, Protocol, Status};
+use tributary_traffic::otlp::{encode_traces, span, without_resource};
 
 use super::answers::AnswersOf;
 use crate::load::{Ports, Wire};
@@ -60,19 +59,9 @@ async fn send(ports: Ports, every: Duration, next: &AtomicU64, answers: &Answers
 fn body(first: u64) -> Body {
     let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos());
     let now_ns = u64::try_from(now_ns).unwrap_or(u64::MAX);
-    let span = |number: u64| Span {
-        name: format!("GET /orders/{number:010}/items"),
-        kind: 2,
-        start_time_unix_nano: now_ns - 1_000_000,
-        end_time_unix_nano: now_ns,
-        ..Span::default()
-    };
-    let spans = (first..first + SPANS).map(span).collect();
-    let request = ExportTraceServiceRequest {
-        resource_spans: vec![ResourceSpans {
-            scope_spans: vec![ScopeSpans { spans, ..ScopeSpans::default() }],
-            ..ResourceSpans::default()
-        }],
-    };
-    Body::new(&request.encode_to_vec(), None)
+    let spans = (first..first + SPANS).map(|number| {
+        let name = format!("GET /orders/{number:010}/items");
+        Span { kind: 2, ..span(&name, now_ns - 1_000_000, now_ns) }
+    });
+    Body::new(&encode_traces([without_resource(spans)]), None)
 }
