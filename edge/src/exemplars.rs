@@ -162,7 +162,7 @@ mod tests {
                 GroupIndex(slot),
                 GroupNumber(slot),
                 0,
-                tributary_otlp::Observation::of_duration(&Layout::default(), 0),
+                tributary_otlp::Observation::from_duration(&Layout::default(), 0),
             );
             let ids = SpanIds { trace: [1; 16], span: [1; 8] };
             Exemplar { duration_ns, end_ms, ids }

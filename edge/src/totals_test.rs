@@ -55,7 +55,7 @@ impl World {
                 slot,
                 number,
                 window,
-                tributary_otlp::Observation::of_duration(&self.layout, 3_000_000),
+                tributary_otlp::Observation::from_duration(&self.layout, 3_000_000),
             );
         }
         self.state.merge(Index(self.next), PRODUCER, &deltas);

@@ -21,7 +21,7 @@ pub(crate) fn configured(config: &Backup) -> Result<Option<Bucket>> {
 }
 
 /// The bucket from which a data folder is being restored, whatever the command line says now.
-pub(crate) async fn of_pending_restore(
+pub(crate) async fn pending_restore_source(
     files: &dyn Files,
     config: &Backup,
 ) -> Result<Option<Bucket>> {

@@ -17,7 +17,7 @@ impl Timeline {
         Timeline(u32::from(generation) << 16)
     }
 
-    pub fn of_term(term: u64) -> Self {
+    pub fn from_term(term: u64) -> Self {
         Timeline((term >> 32) as u32)
     }
 

@@ -24,7 +24,7 @@ pub enum Gap {
 }
 
 impl Gap {
-    pub(crate) fn of_shards(shards: impl Iterator<Item = ShardId>, chains: &Chains) -> Vec<Gap> {
+    pub(crate) fn in_shards(shards: impl Iterator<Item = ShardId>, chains: &Chains) -> Vec<Gap> {
         let (mut shards, without_tables): (Vec<_>, Vec<_>) =
             shards.partition(|shard| chains.contains_key(shard));
         shards.retain(|shard| chains[shard].has_gap());

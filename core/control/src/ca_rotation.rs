@@ -164,7 +164,7 @@ impl CaRotation {
         let key = key.to_string();
         let ca = cas.current;
         let registrations = self.cluster.metadata().registrations.clone();
-        let is_new = registrations.of_key(&key).is_some_and(|(_, node)| node.ca != Some(ca));
+        let is_new = registrations.for_key(&key).is_some_and(|(_, node)| node.ca != Some(ca));
         if is_new && cas.previous.is_some() {
             self.change(CaChange::ConfirmCa { key, ca }).await?;
         }

@@ -88,7 +88,7 @@ impl Registrations {
         PeerName::check_short(&wanted_name).map_err(ControlError::invalid)?;
         let state = self.cluster.latest_metadata().await?;
         let now_ms = self.cluster.now_ms();
-        if state.registrations.of_key(&key.fingerprint().to_string()).is_some() {
+        if state.registrations.for_key(&key.fingerprint().to_string()).is_some() {
             return self.credentials(&key, is_core);
         }
         if state.edges.values().any(|edge| edge.name == name && edge.is_awaited()) {
@@ -172,7 +172,7 @@ impl Registrations {
     async fn name_of(&self, key: &PublicKey) -> Result<PeerName, ControlError> {
         let key = key.fingerprint().to_string();
         let find =
-            || self.cluster.metadata().registrations.of_key(&key).map(|(name, _)| name.clone());
+            || self.cluster.metadata().registrations.for_key(&key).map(|(name, _)| name.clone());
         if find().is_none() {
             self.catch_up().await?;
         }
@@ -185,7 +185,7 @@ impl Registrations {
             self.catch_up().await?;
         }
         let registrations = self.cluster.metadata().registrations.clone();
-        if registrations.of_key(&applicant.key).is_some() {
+        if registrations.for_key(&applicant.key).is_some() {
             return Ok(());
         }
         let (name, token) = registrations.admit(&applicant).map_err(Rejection::Join)?;
@@ -250,7 +250,7 @@ impl Registrations {
     fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, ControlError> {
         let state = self.cluster.metadata();
         let membership = self.cluster.membership();
-        let registered = state.registrations.of_key(&key.fingerprint().to_string());
+        let registered = state.registrations.for_key(&key.fingerprint().to_string());
         let Some((name, registration)) = registered.filter(|(name, _)| name.is_core() == is_core)
         else {
             return Err(REMOVED);

@@ -96,12 +96,12 @@ impl ShardRepairs {
         status: &StatusResponse,
         force: bool,
     ) -> Result<u64, Rejection> {
-        let of_shard = &status.shards[usize::from(shard.0)];
-        if !force && works(of_shard, state) {
+        let shard_status = &status.shards[usize::from(shard.0)];
+        if !force && works(shard_status, state) {
             return Err(Rejection::ShardWorks(shard.0));
         }
-        let survivor = furthest_replica(of_shard, state.membership.cores.keys().copied());
-        if !force && !can_be_rebuilt(of_shard, state) {
+        let survivor = furthest_replica(shard_status, state.membership.cores.keys().copied());
+        if !force && !can_be_rebuilt(shard_status, state) {
             return Err(Rejection::NothingToRebuildFrom(shard.0));
         }
         let wanted = self

@@ -83,7 +83,7 @@ pub struct Names {
 pub(crate) struct TotalsReader<'a> {
     /// The bounds of the latest series, and the totals of one request in each of their buckets.
     bounds: &'a [f64],
-    of_buckets: Vec<Totals>,
+    bucket_totals: Vec<Totals>,
     steps: Vec<(usize, Totals)>,
 }
 
@@ -219,11 +219,12 @@ impl<'a> TotalsReader<'a> {
         series: &'a HistogramSeries,
     ) -> &[(usize, Totals)] {
         let unit_ms = reader.unit_ms();
-        if self.of_buckets.is_empty() || !std::ptr::eq(self.bounds, series.bounds()) {
+        if self.bucket_totals.is_empty() || !std::ptr::eq(self.bounds, series.bounds()) {
             self.bounds = series.bounds();
             // This is about the middle of each bucket.
             let of_bucket = |bound: &f64| Totals::of(1.0, 0.96 * bound * unit_ms, false);
-            self.of_buckets = self.bounds.iter().chain(self.bounds.last()).map(of_bucket).collect();
+            self.bucket_totals =
+                self.bounds.iter().chain(self.bounds.last()).map(of_bucket).collect();
         }
         let failed = f64::from(series.labels.get(&reader.naming.status) == Some(FAILED));
         self.steps.clear();
@@ -231,8 +232,9 @@ impl<'a> TotalsReader<'a> {
         series.each_step(|buckets| {
             let requests = series.calls[step];
             if requests > 0.0 {
-                let of_bucket =
-                    |(bucket, units): &(usize, u64)| self.of_buckets[*bucket].scaled(*units as f64);
+                let of_bucket = |(bucket, units): &(usize, u64)| {
+                    self.bucket_totals[*bucket].scaled(*units as f64)
+                };
                 let spread: Totals = buckets.iter().map(of_bucket).sum();
                 // If a step is shorter than a rollup, its requests are a share of the histogram.
                 let spread = spread.scaled(requests / spread.requests.max(1.0));

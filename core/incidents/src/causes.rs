@@ -179,7 +179,7 @@ fn is_outcome(label: &str) -> bool {
 impl Question {
     /// Compares the period of a change with the time just before it. `totals` say how many of its
     /// spans were seen.
-    pub(crate) fn of_change(kind: ChangeKind, mut now: Period, totals: Compared) -> Self {
+    pub(crate) fn for_change(kind: ChangeKind, mut now: Period, totals: Compared) -> Self {
         let mut length_ms = now.length_ms().clamp(MIN_EARLIER_MS, MAX_EARLIER_MS);
         let mut seen_share = totals.now.seen_share();
         let kind = if kind == ChangeKind::Stopped { ChangeKind::Traffic } else { kind };

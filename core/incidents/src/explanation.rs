@@ -59,10 +59,13 @@ pub fn explain<'a>(
         let mut causes = Vec::<Cause>::new();
         if let Some(service) = service {
             let questions = match offset_ms.filter(|_| given_offset_ms.is_some()) {
-                Some(offset_ms) => of_offset(reader, service, period, offset_ms).await?,
+                Some(offset_ms) => {
+                    questions_about_offset(reader, service, period, offset_ms).await?
+                }
                 None => {
-                    let mut questions = of_changes(reader, service, &records, period, all);
-                    questions.extend(of_hidden_failures(timeline, &steps, offset_ms));
+                    let mut questions =
+                        questions_about_changes(reader, service, &records, period, all);
+                    questions.extend(questions_about_hidden_failures(timeline, &steps, offset_ms));
                     questions
                 }
             };
@@ -80,7 +83,7 @@ pub fn explain<'a>(
 }
 
 /// A question for each recorded change of a service's requests. `all` are those of the period.
-fn of_changes(
+fn questions_about_changes(
     reader: &Reader<'_>,
     service: &str,
     records: &[&Record],
@@ -94,14 +97,14 @@ fn of_changes(
             end_ms = end_ms.min(reader.complete_to_ms);
         }
         let now = Period { start_ms: change.since, end_ms };
-        Question::of_change(change.kind, now, Compared { now: all, usual: all })
+        Question::for_change(change.kind, now, Compared { now: all, usual: all })
     });
     questions.collect()
 }
 
 /// The failures of a small part may not stand out among those of the whole service. Then it is
 /// unknown when they began.
-fn of_hidden_failures(
+fn questions_about_hidden_failures(
     timeline: Timeline,
     steps: &[Totals],
     offset_ms: Option<i64>,
@@ -130,7 +133,7 @@ fn of_hidden_failures(
 }
 
 /// The questions about the ways in which a period differs from an earlier one.
-async fn of_offset(
+async fn questions_about_offset(
     reader: &Reader<'_>,
     service: &str,
     period: Period,
@@ -154,7 +157,7 @@ async fn of_offset(
     ];
     let kinds = differences.into_iter().filter(|(_, differs)| *differs);
     let question =
-        |(kind, _)| Question { now: period, earlier, ..Question::of_change(kind, period, totals) };
+        |(kind, _)| Question { now: period, earlier, ..Question::for_change(kind, period, totals) };
     Ok(kinds.map(question).collect())
 }
 

@@ -88,7 +88,7 @@ impl Authenticator for SignIn {
         let mut outcome = Ok(None);
         for token in [&*sent, id_token.unwrap_or_default()] {
             if !matches!(outcome, Ok(Some(_))) && header_of(token).is_some() {
-                outcome = self.of_token(token).await.map(Some);
+                outcome = self.principal_for_token(token).await.map(Some);
             }
         }
         Ok(outcome?)
@@ -237,7 +237,7 @@ impl SignIn {
         info!(actor, address = AuditScope::current_address(), action, "audit");
     }
 
-    async fn of_token(&self, token: &str) -> Result<Principal> {
+    async fn principal_for_token(&self, token: &str) -> Result<Principal> {
         let options = &self.options;
         if options.audiences.is_empty() {
             return Err(SignInError::refused(

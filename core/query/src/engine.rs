@@ -332,9 +332,9 @@ fn series(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<Serie
     };
     let all = frame.labels.iter().enumerate().map(row);
     let mut series = Vec::new();
-    for of_row in all.filter(|series| !series.values.is_empty()) {
+    for row_series in all.filter(|series| !series.values.is_empty()) {
         memory.check()?;
-        series.push(of_row);
+        series.push(row_series);
     }
     Ok(series)
 }
@@ -344,12 +344,12 @@ fn matrix(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<Range
     for (row, labels) in frame.labels.iter().enumerate() {
         let (values, present) = frame.columns.row(row);
         memory.check()?;
-        let mut of_row = RangeSeries::default();
+        let mut row_series = RangeSeries::default();
         for step in (0..values.len()).filter(|step| present[*step]) {
-            of_row.push(steps.at(step), values[step], frame.columns.histogram(row, step));
+            row_series.push(steps.at(step), values[step], frame.columns.histogram(row, step));
         }
-        if !of_row.is_empty() {
-            series.push(RangeSeries { labels: labels.clone(), ..of_row });
+        if !row_series.is_empty() {
+            series.push(RangeSeries { labels: labels.clone(), ..row_series });
         }
     }
     series.sort_by(|a, b| a.labels.cmp(&b.labels));

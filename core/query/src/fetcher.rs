@@ -221,7 +221,7 @@ impl Fetcher<'_> {
             found.repeat(steps);
         }
         let computed = Computed::new(found, steps, self.meter)?;
-        if selector.function.is_some_and(RangeFunction::of_counter) {
+        if selector.function.is_some_and(RangeFunction::expects_counter) {
             computed.check_name(notes);
         }
         Ok(computed)

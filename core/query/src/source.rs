@@ -210,7 +210,7 @@ pub struct Series {
 
 impl Series {
     /// A series of stored samples, whose times ascend.
-    pub fn of_points(
+    pub fn from_points(
         labels: Labels,
         points: &[Point],
         memory: &MemoryCheck,
@@ -277,7 +277,7 @@ pub struct SeriesExemplars {
     /// The unit of the exemplars' values, in nanoseconds.
     pub unit_ns: u64,
     /// The exemplars of a stored series, ascending by time.
-    pub of_samples: Vec<(TimeMs, SampleExemplar)>,
+    pub sample_exemplars: Vec<(TimeMs, SampleExemplar)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -81,13 +81,13 @@ impl Exporter for OtlpExporter {
         request.body.push(body.clone());
         match (self.endpoint.send(request).await, self.protocol) {
             (Err(failure), _) => failure,
-            (Ok(response), Protocol::Http) => of_http(response),
-            (Ok(response), Protocol::Grpc) => of_grpc(response),
+            (Ok(response), Protocol::Http) => http_outcome(response),
+            (Ok(response), Protocol::Grpc) => grpc_outcome(response),
         }
     }
 }
 
-fn of_http(mut response: Response) -> Outcome {
+fn http_outcome(mut response: Response) -> Outcome {
     if response.header("content-type").contains("protobuf") {
         if response.status.is_success() {
             let is_gzip = response.header("content-encoding") == "gzip";
@@ -105,12 +105,12 @@ fn of_http(mut response: Response) -> Outcome {
 }
 
 /// tonic's own reading of the status panics if its details are malformed.
-fn of_grpc(mut response: Response) -> Outcome {
+fn grpc_outcome(mut response: Response) -> Outcome {
     let Ok(code) = response.header("grpc-status").parse().map(Code::from_i32) else {
         let what =
             format!("{} without a status of gRPC, so it may need protocol: http", response.status);
         return match response.status.as_u16() {
-            401 | 403 | 413 | 429 | 502..=504 => of_http(response),
+            401 | 403 | 413 | 429 | 502..=504 => http_outcome(response),
             _ => response.unavailable(Cause::Address, &what, None),
         };
     };
@@ -194,7 +194,7 @@ mod tests {
             let headers =
                 HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]);
             assert_eq!(
-                kind(of_http(Response::new(
+                kind(http_outcome(Response::new(
                     StatusCode::from_u16(status).unwrap(),
                     headers,
                     body.into()
@@ -217,7 +217,7 @@ mod tests {
             let headers = headers
                 .map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap()));
             assert_eq!(
-                kind(of_grpc(Response::new(
+                kind(grpc_outcome(Response::new(
                     StatusCode::OK,
                     HeaderMap::from_iter(headers),
                     Bytes::new()
@@ -246,7 +246,7 @@ mod tests {
             body.truncate(Request::default().max_response_bytes);
             let mut headers = HeaderMap::new();
             headers.insert("grpc-status", HeaderValue::from_static("0"));
-            let outcome = of_grpc(Response::new(StatusCode::OK, headers, body.into()));
+            let outcome = grpc_outcome(Response::new(StatusCode::OK, headers, body.into()));
             let Outcome::Accepted { rejected, reason } = outcome else { panic!("{outcome:?}") };
             assert_eq!(rejected, 3);
             assert!(reason.starts_with("too old 0;"), "{reason}");

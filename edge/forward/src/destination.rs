@@ -57,7 +57,7 @@ pub struct Export {
 
 impl Destination {
     /// A destination that gets the traces of all tenants as they arrived.
-    pub fn of_traces(name: &str, exporter: Arc<dyn Exporter>) -> Self {
+    pub fn for_traces(name: &str, exporter: Arc<dyn Exporter>) -> Self {
         Destination {
             name: name.into(),
             signals: vec![Signal::Traces],

@@ -86,7 +86,7 @@ fn check_messages(edits: &Edits, signal: Signal, request: &[u8]) {
         is_gzip: false,
         body: Bytes::copy_from_slice(request),
     };
-    let destination = Destination::of_traces("fuzzed", Arc::new(NoServer));
+    let destination = Destination::for_traces("fuzzed", Arc::new(NoServer));
     check_rounds(&Destination { edits: edits.clone(), message_bytes: 200, ..destination }, entry);
 }
 

@@ -27,11 +27,11 @@ pub struct ExceptionType<'a> {
 /// The types in the order of the span's events. Only a text that is valid and not empty is a type,
 /// so a malformed event never makes a span invalid.
 pub fn exception_types(span: &[u8]) -> impl Iterator<Item = ExceptionType<'_>> {
-    values(span, SPAN_EVENTS).filter_map(ExceptionType::of_event)
+    values(span, SPAN_EVENTS).filter_map(ExceptionType::from_event)
 }
 
 impl<'a> ExceptionType<'a> {
-    pub(crate) fn of_event(event: &'a [u8]) -> Option<Self> {
+    pub(crate) fn from_event(event: &'a [u8]) -> Option<Self> {
         let attribute = values(event, EVENT_ATTRIBUTES)
             .find(|attribute| value(attribute, KEY_VALUE_KEY) == EXCEPTION_TYPE.as_bytes())?;
         // A value may be split into several fields, and its last alternative counts.

@@ -58,7 +58,7 @@ impl Pod {
 
     /// The pod that a resource with this id, IP address and name stands for, or else the sender of
     /// the request. A Collector that passes on the spans of other pods is not their pod.
-    pub(crate) fn of_resource(
+    pub(crate) fn from_resource(
         [uid, ip, name]: [Option<&str>; 3],
         find: FindPod<'_>,
     ) -> Option<Arc<Pod>> {
@@ -133,7 +133,7 @@ fn missing_attributes(block: &[u8], find: FindPod<'_>) -> Vec<u8> {
             identity[at] = identity[at].or(str::from_utf8(text).ok());
         }
     }
-    let Some(pod) = Pod::of_resource(identity, find) else { return missing };
+    let Some(pod) = Pod::from_resource(identity, find) else { return missing };
     let mut lacking = Vec::from_iter(pod.all_attributes());
     for (own, _) in attributes() {
         lacking.retain(|(key, _)| key.as_bytes() != own);

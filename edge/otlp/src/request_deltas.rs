@@ -81,7 +81,7 @@ const FLAG_BITS: u32 = 2;
 impl Observation {
     /// The observation of an unsampled span's duration.
     #[inline(always)]
-    pub fn of_duration(layout: &Layout, duration_ns: u64) -> Self {
+    pub fn from_duration(layout: &Layout, duration_ns: u64) -> Self {
         let value = u128::from(duration_ns / 1000 + u64::from(duration_ns % 1000 >= 500));
         Observation { weight: Weight::ONE, bucket: Some(layout.bucket(duration_ns)), value }
     }

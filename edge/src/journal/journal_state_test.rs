@@ -57,7 +57,7 @@ fn deltas(spans: &[(&str, i64)]) -> RequestDeltas {
             GroupIndex(u32::MAX),
             number,
             window,
-            tributary_otlp::Observation::of_duration(&layout, 3_000_000),
+            tributary_otlp::Observation::from_duration(&layout, 3_000_000),
         );
     }
     deltas
@@ -373,7 +373,7 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
             GroupIndex(u32::MAX),
             number,
             window,
-            tributary_otlp::Observation::of_duration(&layout, 3_000_000),
+            tributary_otlp::Observation::from_duration(&layout, 3_000_000),
         );
         definitions.push(GroupDefinition { number, tenant: tenant.clone(), group });
     }

@@ -150,7 +150,7 @@ mod tests {
                     found.slot,
                     found.number,
                     window,
-                    tributary_otlp::Observation::of_duration(&Layout::default(), 1000),
+                    tributary_otlp::Observation::from_duration(&Layout::default(), 1000),
                 );
             });
         }

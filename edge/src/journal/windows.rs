@@ -135,7 +135,7 @@ mod tests {
                 GroupIndex(0),
                 GroupNumber(0),
                 window,
-                tributary_otlp::Observation::of_duration(&Layout::default(), 1000),
+                tributary_otlp::Observation::from_duration(&Layout::default(), 1000),
             );
         }
         request

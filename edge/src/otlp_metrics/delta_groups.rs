@@ -39,13 +39,13 @@ impl<'a> DeltaGroups<'a> {
         let name = labels.iter().find(|(name, _)| *name == METRIC_NAME);
         self.metric = name.map_or("", |(_, value)| *value);
         let amount = match value {
-            Measure::Integer(integer) => u64::try_from(*integer).ok().map(Amount::of_whole),
-            Measure::Float(float) => Amount::of_float(*float),
+            Measure::Integer(integer) => u64::try_from(*integer).ok().map(Amount::from_whole),
+            Measure::Float(float) => Amount::from_float(*float),
             Measure::Histogram(histogram) => {
                 return histogram.parts().into_iter().all(|(name, part)| {
                     let labels =
                         [&labels[..], &[(NativeHistogram::PART_LABEL, &name[..])]].concat();
-                    self.add_group(&labels, Increment::of_part(part), checks)
+                    self.add_group(&labels, Increment::from_part(part), checks)
                 });
             }
         };
@@ -130,9 +130,9 @@ impl<'a> DeltaGroups<'a> {
 
 impl Increment {
     /// Returns `None` if a number is out of range.
-    fn of_part(part: HistogramPart) -> Option<Self> {
+    fn from_part(part: HistogramPart) -> Option<Self> {
         match part {
-            HistogramPart::Total(total) => Amount::of_float(total).map(Increment::Amount),
+            HistogramPart::Total(total) => Amount::from_float(total).map(Increment::Amount),
             HistogramPart::Page(buckets) => {
                 let whole = |(index, count): (i32, f64)| {
                     (1.0..=f64::from(u32::MAX)).contains(&count).then_some((index, count as u32))

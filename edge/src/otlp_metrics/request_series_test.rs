@@ -114,7 +114,7 @@ fn deltas_are_exact_from_trillionths_to_the_largest_integer_and_never_negative()
         .collect();
     let series = read(json!({}), json!([sum("a", 1, points)])).unwrap();
     let sums = Vec::from_iter(series.deltas.cells.iter().map(|cell| Amount(cell.sum)));
-    assert_eq!(sums, [Amount(75), Amount::of_whole(i64::MAX as u64)]);
+    assert_eq!(sums, [Amount(75), Amount::from_whole(i64::MAX as u64)]);
     assert_eq!(series.rejected_points, 3);
 }
 

@@ -40,7 +40,7 @@ impl<'a> SeriesChecks<'a> {
         account.count_active_series();
         SeriesChecks {
             account,
-            limits: limits.of_series(&account.tenant),
+            limits: limits.series_limits(&account.tenant),
             now_ms,
             oldest_sample_ms: oldest_ms(now_ms, retention),
             oldest_delta_ms: oldest_ms(now_ms, retention),

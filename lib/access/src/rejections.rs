@@ -11,10 +11,10 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 const RECENT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
-pub(crate) struct Rejections(BTreeMap<&'static str, OfReason>);
+pub(crate) struct Rejections(BTreeMap<&'static str, ReasonCounts>);
 
 #[derive(Debug)]
-struct OfReason {
+struct ReasonCounts {
     total: u64,
     /// The part of `total` since the last gap of [`RECENT`].
     recent: u64,
@@ -25,7 +25,7 @@ struct OfReason {
 impl Rejections {
     /// Returns whether it is time to log this reason.
     pub(crate) fn add(&mut self, reason: &'static str, count: u64, now: Instant) -> bool {
-        let new = OfReason { total: 0, recent: 0, last: now, log_next: now };
+        let new = ReasonCounts { total: 0, recent: 0, last: now, log_next: now };
         let of = self.0.entry(reason).or_insert(new);
         of.total += count;
         of.recent = count + if now - of.last < RECENT { of.recent } else { 0 };

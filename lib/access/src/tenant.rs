@@ -97,7 +97,7 @@ impl Limits {
 
     /// Like a Prometheus, the tenant `default` has no limit of active series unless its file sets
     /// one.
-    pub fn of_series(&self, tenant: &Tenant) -> SeriesLimits {
+    pub fn series_limits(&self, tenant: &Tenant) -> SeriesLimits {
         let is_limited = self.active_series.is_some() || !tenant.is_built_in();
         SeriesLimits {
             active_series: is_limited.then(|| Limit::ACTIVE_SERIES.set_to(self.active_series)),

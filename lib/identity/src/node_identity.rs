@@ -104,7 +104,7 @@ impl NodeIdentity {
     }
 
     pub fn trusted_cas(&self) -> TrustedCas {
-        TrustedCas::of_pem(&self.credentials().ca).expect("the node uses these certificates")
+        TrustedCas::from_pem(&self.credentials().ca).expect("the node uses these certificates")
     }
 
     /// Whether one of these CAs is or was that of this core.
@@ -116,7 +116,7 @@ impl NodeIdentity {
     /// Creates and saves a successor of this core's CA, without using it.
     pub async fn propose_ca(&self) -> Result<TrustedCas> {
         let new = self.issuer().successor(self.clock.now_ms())?;
-        let trusted = TrustedCas::of_pem(&new.certificate).expect("it has a certificate");
+        let trusted = TrustedCas::from_pem(&new.certificate).expect("it has a certificate");
         self.record.lock().proposed_cas.push(new);
         self.save().await.map(|()| trusted)
     }
@@ -130,13 +130,13 @@ impl NodeIdentity {
 
     /// Has this core issue all certificates with a CA from now on, and saves that.
     pub async fn adopt_ca(&self, ca: CertificateAuthority) -> Result<()> {
-        let trusted = TrustedCas::of_pem(&ca.certificate).ok_or(CredentialsError::Damaged)?;
+        let trusted = TrustedCas::from_pem(&ca.certificate).ok_or(CredentialsError::Damaged)?;
         let earlier = self.trusted_cas();
         {
             let mut record = self.record.lock();
             record.earlier_cas.extend(earlier.previous.iter().map(ToString::to_string));
             record.proposed_cas.retain(|proposed| {
-                let signer = TrustedCas::of_pem(&proposed.certificate).and_then(|of| of.previous);
+                let signer = TrustedCas::from_pem(&proposed.certificate).and_then(|of| of.previous);
                 signer.is_some_and(|signer| trusted.contains(signer))
             });
             let credentials = record.credentials.as_mut().expect("the node has joined");

@@ -138,7 +138,7 @@ impl PeerName {
         format!("{URI_PREFIX}{self}")
     }
 
-    pub(crate) fn of_uri(uri: &str) -> Option<Self> {
+    pub(crate) fn from_uri(uri: &str) -> Option<Self> {
         uri.strip_prefix(URI_PREFIX)?.parse().ok()
     }
 }
@@ -226,7 +226,7 @@ impl CertificateAuthority {
 
 impl TrustedCas {
     /// The first two certificates of a PEM text.
-    pub fn of_pem(certificates: &str) -> Option<Self> {
+    pub fn from_pem(certificates: &str) -> Option<Self> {
         let all = CertificateDer::pem_slice_iter(certificates.as_bytes());
         let mut all = all.map_while(Result::ok).map(Fingerprint::of);
         Some(TrustedCas { current: all.next()?, previous: all.next() })
@@ -386,7 +386,7 @@ mod tests {
         for name in ["core/c-1", "edge/eu"] {
             let parsed: PeerName = name.parse().expect("valid");
             assert_eq!(parsed.to_string(), name);
-            assert_eq!(PeerName::of_uri(&parsed.uri()), Some(parsed));
+            assert_eq!(PeerName::from_uri(&parsed.uri()), Some(parsed));
         }
         for name in
             ["", "core", "core/", "edge/A", "edge/a.b", "node/a", &format!("edge/{:064}", 0)]

@@ -15,27 +15,27 @@ use crate::tls::{IdentityError, certificates_in, provider, tls};
 /// The certificates that a node shows on its TCP ports. A change applies to later connections.
 #[derive(Debug, Default)]
 pub struct ServerCertificates {
-    of_cluster: RwLock<Option<Arc<CertifiedKey>>>,
-    of_files: RwLock<Option<Arc<CertifiedKey>>>,
+    cluster_certificate: RwLock<Option<Arc<CertifiedKey>>>,
+    file_certificate: RwLock<Option<Arc<CertifiedKey>>>,
 }
 
 impl ServerCertificates {
     /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the
     /// CA's certificate.
     pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
-        *self.of_cluster.write() = Some(parse(chain, key)?);
+        *self.cluster_certificate.write() = Some(parse(chain, key)?);
         Ok(())
     }
 
     /// The CA with which the node can verify its own ports now.
     pub fn ca(&self) -> Option<TrustedCas> {
-        Some(Fingerprint::of(self.of_cluster.read().as_ref()?.cert.last()?).into())
+        Some(Fingerprint::of(self.cluster_certificate.read().as_ref()?.cert.last()?).into())
     }
 
     /// Sets the operator's own certificate. All clients get it, except those that ask for the
     /// cluster's own names.
     pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
-        *self.of_files.write() = Some(parse(chain, key)?);
+        *self.file_certificate.write() = Some(parse(chain, key)?);
         Ok(())
     }
 }
@@ -48,9 +48,10 @@ fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
 
 impl ResolvesServerCert for ServerCertificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let [of_cluster, of_files] =
-            [&self.of_cluster, &self.of_files].map(|certificate| certificate.read().clone());
+        let [cluster_certificate, file_certificate] =
+            [&self.cluster_certificate, &self.file_certificate]
+                .map(|certificate| certificate.read().clone());
         let is_from_cluster = matches!(hello.server_name(), Some(CORE_DNS_NAME | NODE_DNS_NAME));
-        if is_from_cluster { of_cluster } else { of_files.or(of_cluster) }
+        if is_from_cluster { cluster_certificate } else { file_certificate.or(cluster_certificate) }
     }
 }

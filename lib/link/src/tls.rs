@@ -233,7 +233,7 @@ impl Certified {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let names = certificate.subject_alternative_name().ok()??;
         let name = names.value.general_names.iter().find_map(|name| match name {
-            GeneralName::URI(uri) => PeerName::of_uri(uri),
+            GeneralName::URI(uri) => PeerName::from_uri(uri),
             _ => None,
         })?;
         let validity = Validity {

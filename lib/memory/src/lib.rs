@@ -41,7 +41,7 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
 /// The part of `ALLOCATED` that belongs to running queries.
-static OF_QUERIES: AtomicI64 = AtomicI64::new(0);
+static ALLOCATED_BY_QUERIES: AtomicI64 = AtomicI64::new(0);
 
 /// The bytes that a thread has allocated. Freed memory counts as negative.
 struct ThreadCount {
@@ -49,8 +49,8 @@ struct ThreadCount {
     pending: Cell<i64>,
     /// Whether the thread is polling a query.
     is_in_query: Cell<bool>,
-    /// Bytes that were added to `OF_QUERIES`, and not yet to the query that is being polled.
-    of_query: Cell<i64>,
+    /// Bytes that were added to `ALLOCATED_BY_QUERIES`, and not yet to the query that is being polled.
+    query_bytes: Cell<i64>,
     /// Bytes by which the count has fallen since the thread last gave up its pages.
     freed: Cell<i64>,
 }
@@ -60,7 +60,7 @@ thread_local! {
         ThreadCount {
             pending: Cell::new(0),
             is_in_query: Cell::new(false),
-            of_query: Cell::new(0),
+            query_bytes: Cell::new(0),
             freed: Cell::new(0),
         }
     };
@@ -80,8 +80,8 @@ impl ThreadCount {
         ALLOCATED.fetch_add(bytes, Relaxed);
         self.freed.set(self.freed.get() - bytes.min(0));
         if self.is_in_query.get() {
-            OF_QUERIES.fetch_add(bytes, Relaxed);
-            self.of_query.set(self.of_query.get() + bytes);
+            ALLOCATED_BY_QUERIES.fetch_add(bytes, Relaxed);
+            self.query_bytes.set(self.query_bytes.get() + bytes);
         }
     }
 
@@ -112,7 +112,7 @@ pub fn used_without_queries_bytes() -> usize {
 
 /// Memory in use by all running queries.
 pub fn queries_bytes() -> usize {
-    usize::try_from(OF_QUERIES.load(Relaxed)).unwrap_or(0)
+    usize::try_from(ALLOCATED_BY_QUERIES.load(Relaxed)).unwrap_or(0)
 }
 
 /// Bytes that the process has allocated and not freed.

@@ -22,7 +22,7 @@ use tributary_access::{FairSlots, Share, Slot};
 use tributary_disk::real::BlockingRead;
 use tributary_model::Tenant;
 
-use crate::{OF_QUERIES, THREAD_COUNT, queries_bytes};
+use crate::{ALLOCATED_BY_QUERIES, THREAD_COUNT, queries_bytes};
 
 /// The memory that a query may have.
 #[derive(Clone, Debug)]
@@ -88,7 +88,7 @@ impl QueryMemory {
 
     /// The thread has to be polling this query.
     fn check(self: &Arc<Self>, more_bytes: usize) -> Result<(), QueryMemoryError> {
-        let of_this_poll = THREAD_COUNT.with(|count| count.of_query.take());
+        let of_this_poll = THREAD_COUNT.with(|count| count.query_bytes.take());
         if of_this_poll != 0 {
             self.bytes.fetch_add(of_this_poll, Relaxed);
         }
@@ -140,7 +140,7 @@ impl QueryMemory {
 impl Drop for QueryMemory {
     /// The lock is released after this, so the next query finds the memory free.
     fn drop(&mut self) {
-        OF_QUERIES.fetch_sub(self.bytes.load(Relaxed), Relaxed);
+        ALLOCATED_BY_QUERIES.fetch_sub(self.bytes.load(Relaxed), Relaxed);
     }
 }
 
@@ -214,7 +214,7 @@ fn counted<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
         memory: &'a QueryMemory,
         // The state of the thread before the step, which may be inside another step.
         is_in_query: bool,
-        of_query: i64,
+        query_bytes: i64,
         polled: Option<Arc<QueryMemory>>,
     }
     impl Drop for Step<'_> {
@@ -222,17 +222,17 @@ fn counted<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
             POLLED.replace(self.polled.take());
             THREAD_COUNT.with(|count| {
                 count.set_in_query(self.is_in_query);
-                self.memory.bytes.fetch_add(count.of_query.replace(self.of_query), Relaxed);
+                self.memory.bytes.fetch_add(count.query_bytes.replace(self.query_bytes), Relaxed);
             });
         }
     }
     let polled = POLLED.replace(Some(memory.clone()));
-    let (is_in_query, of_query) = THREAD_COUNT.with(|count| {
+    let (is_in_query, query_bytes) = THREAD_COUNT.with(|count| {
         let is_in_query = count.is_in_query.get();
         count.set_in_query(true);
-        (is_in_query, count.of_query.take())
+        (is_in_query, count.query_bytes.take())
     });
-    let _step = Step { memory, is_in_query, of_query, polled };
+    let _step = Step { memory, is_in_query, query_bytes, polled };
     step()
 }
 

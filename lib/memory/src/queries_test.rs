@@ -8,7 +8,7 @@ const MIB: i64 = 1 << 20;
 const ALL_BYTES: usize = 100 << 20;
 const SHORT: Result<(), QueryMemoryError> = Err(QueryMemoryError::Short);
 
-fn of_tenant(name: &str) -> CountedQuery<()> {
+fn tenant_query(name: &str) -> CountedQuery<()> {
     let tenant = Tenant::new(name).unwrap();
     CountedQuery::start(QueryBudget::Shared { tenant, all_bytes: ALL_BYTES })
 }
@@ -23,13 +23,13 @@ fn grow(query: &CountedQuery<()>, bytes: i64) -> Result<(), QueryMemoryError> {
 #[tokio::test]
 async fn queries_that_need_much_memory_run_one_after_the_other() {
     let _alone = ONE_TEST.lock().await;
-    let first = of_tenant("a");
-    let second = of_tenant("b");
+    let first = tenant_query("a");
+    let second = tenant_query("b");
     assert_eq!(grow(&first, 60 * MIB), Ok(()), "it takes the lock");
     assert_eq!(grow(&second, 20 * MIB), Ok(()), "it fits into the shared part");
     assert_eq!(grow(&second, 20 * MIB), SHORT);
     assert!(second.needs_lock());
-    assert_eq!(grow(&of_tenant("c"), MIB / 2), Ok(()), "a small query always runs");
+    assert_eq!(grow(&tenant_query("c"), MIB / 2), Ok(()), "a small query always runs");
     assert_eq!(grow(&second, -40 * MIB), Ok(()));
     assert!(!first.delays_other_tenant());
     let mut waiting = Box::pin(second.wait_for_lock());
@@ -45,7 +45,7 @@ async fn queries_that_need_much_memory_run_one_after_the_other() {
 #[test]
 fn a_query_with_its_own_budget_depends_on_no_other_and_is_refused_before_it_allocates() {
     let _alone = ONE_TEST.blocking_lock();
-    let large = of_tenant("a");
+    let large = tenant_query("a");
     assert_eq!(grow(&large, 99 * MIB), Ok(()));
     let for_other_core = CountedQuery::start(QueryBudget::Free { all_bytes: ALL_BYTES });
     assert_eq!(grow(&for_other_core, 5 * MIB), SHORT);

@@ -109,7 +109,7 @@ impl BackupState {
     }
 
     /// Returns each shard's backup progress in its current timeline.
-    pub fn of_all<'a>(
+    pub fn all_shards<'a>(
         &'a self,
         membership: &'a Membership,
     ) -> impl Iterator<Item = Option<ShardBackup>> + 'a {
@@ -118,7 +118,7 @@ impl BackupState {
 
     /// The time at which the bucket had all entries of all shards.
     pub fn complete_ms(&self, membership: &Membership) -> Option<i64> {
-        self.of_all(membership).map(|backup| Some(backup?.complete_ms)).min()?
+        self.all_shards(membership).map(|backup| Some(backup?.complete_ms)).min()?
     }
 
     /// A change for another backup than `id`, or for an earlier timeline, has no effect.

@@ -37,7 +37,7 @@ const LEVELS: Levels = Levels { oldest: 1, newest: 2 };
 fn commands_and_checkpoints_keep_their_bytes() {
     let mut metadata = ClusterMetadata::first(Membership::first(1, core(1), 1, settings(1)));
     let mut lines = String::new();
-    for command in additions().into_iter().chain(of_access()) {
+    for command in additions().into_iter().chain(access_additions()) {
         lines += &line(&command);
         metadata.apply(command).unwrap();
     }
@@ -196,13 +196,13 @@ fn additions() -> Vec<MetadataCommand> {
 }
 
 /// The same for the fields about who has access, and what they have done.
-fn of_access() -> Vec<MetadataCommand> {
+fn access_additions() -> Vec<MetadataCommand> {
     let actor = Actor {
         name: "key:app".into(),
         address: "::1".into(),
         section: AuditOwner::from_name("shop").unwrap(),
     };
-    let event = AuditEvent::new("series.delete", "up").of_tenant("shop");
+    let event = AuditEvent::new("series.delete", "up").with_tenant("shop");
     let record = AuditRecord { id: 1, time_ms: 2, actor, event, error: None };
     let [current, previous] = ["new", "old"].map(Fingerprint::of);
     let to = TrustedCas { current, previous: Some(previous) };

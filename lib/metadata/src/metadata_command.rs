@@ -286,7 +286,7 @@ impl ClusterMetadata {
 
     fn join(&mut self, applicant: &Applicant) -> Result<(), Rejection> {
         let Applicant { key, now_ms, .. } = applicant;
-        if self.registrations.of_key(key).is_some() {
+        if self.registrations.for_key(key).is_some() {
             return Ok(());
         }
         if self.membership.has_revoked(key) || self.registrations.ended.contains_key(key) {
@@ -303,7 +303,7 @@ impl ClusterMetadata {
     }
 
     fn end_registration(&mut self, key: &str, now_ms: i64) {
-        match self.registrations.of_key(key).map(|(name, _)| name.clone()) {
+        match self.registrations.for_key(key).map(|(name, _)| name.clone()) {
             Some(name) if name.is_core() => self.revoke_core(key.to_owned()),
             Some(name) => {
                 let registrations = Arc::make_mut(&mut self.registrations);
@@ -346,7 +346,7 @@ impl ClusterMetadata {
             Some(EdgeMember { name: owner, .. }) if owner != name => {
                 Err(Rejection::CopiedFolder { edge: name.clone(), owner: owner.clone() })
             }
-            Some(_) | None => Ok(levels.check(name, levels.of_edge_in(self.membership.level))?),
+            Some(_) | None => Ok(levels.check(name, levels.edge_level_in(self.membership.level))?),
         }
     }
 

@@ -206,7 +206,7 @@ fn only_a_token_for_any_region_lets_an_edge_name_its_region_and_hosts() {
         let token = Token { uses_left: 1, location: location.into(), ..Token::default() };
         state.apply(create_token("t", token)).unwrap();
         state.apply(Join(applicant("t", "k1"))).unwrap();
-        let (_, edge) = state.registrations.of_key("k1").unwrap();
+        let (_, edge) = state.registrations.for_key("k1").unwrap();
         assert!(edge.location == region && edge.hosts == hosts, "{edge:?}");
     }
 }

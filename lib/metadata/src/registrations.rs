@@ -102,7 +102,7 @@ pub enum TokenFault {
 
 impl Registrations {
     /// The name and the registration of the node with this public key.
-    pub fn of_key(&self, key: &str) -> Option<(&PeerName, &Registration)> {
+    pub fn for_key(&self, key: &str) -> Option<(&PeerName, &Registration)> {
         self.nodes.iter().find(|(_, node)| node.key == key)
     }
 

@@ -20,7 +20,7 @@ impl SignOuts {
     pub const KEPT_MS: i64 = 7 * DAY_MS;
 
     /// Ends the sessions of all users that have begun so far.
-    pub fn of_everybody(now_ms: i64) -> Self {
+    pub fn for_everybody(now_ms: i64) -> Self {
         SignOuts { by_user: BTreeMap::new(), forgotten_ms: now_ms }
     }
 

@@ -29,7 +29,7 @@ impl SeriesId {
     pub fn of(tenant: &Tenant, labels: &Labels) -> Self {
         let mut w = Writer::new();
         labels.encode(&mut w);
-        SeriesId::of_encoded(&mut SeriesId::hasher(tenant), &w.into_bytes())
+        SeriesId::from_encoded(&mut SeriesId::hasher(tenant), &w.into_bytes())
     }
 
     pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
@@ -38,7 +38,7 @@ impl SeriesId {
 
     /// The id of encoded labels, which must be valid.
     #[inline]
-    pub(crate) fn of_encoded(hasher: &mut IdHasher, labels: &[u8]) -> Self {
+    pub(crate) fn from_encoded(hasher: &mut IdHasher, labels: &[u8]) -> Self {
         let first = first_id_of(metric_name(labels).unwrap_or_default());
         SeriesId(first | hasher.hash(labels) & OF_LABELS)
     }

@@ -34,11 +34,11 @@ impl Signal {
         ["/v1/traces", "/v1/metrics", "/v1/logs", "/v1development/profiles"][self as usize]
     }
 
-    pub fn of_grpc_path(path: &str) -> Option<Self> {
+    pub fn from_grpc_path(path: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|signal| signal.grpc_path() == path)
     }
 
-    pub fn of_http_path(path: &str) -> Option<Self> {
+    pub fn from_http_path(path: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|signal| signal.http_path() == path)
     }
 }

@@ -12,8 +12,8 @@ pub struct GroupSelector<'a> {
     pub(crate) metrics: MetricSelector<'a>,
     /// The families that may have selected metrics. One sum stands for all of them.
     pub(crate) families: Vec<Family>,
-    of_labels: Vec<&'a Matcher>,
-    of_families: Option<Vec<Matcher>>,
+    label_matchers: Vec<&'a Matcher>,
+    family_matchers: Option<Vec<Matcher>>,
 }
 
 impl<'a> GroupSelector<'a> {
@@ -22,8 +22,12 @@ impl<'a> GroupSelector<'a> {
         GroupSelector {
             naming,
             families: metrics.families(),
-            of_labels: matchers.iter().copied().filter(|one| one.name() != METRIC_NAME).collect(),
-            of_families: metrics.family_matchers(),
+            label_matchers: matchers
+                .iter()
+                .copied()
+                .filter(|one| one.name() != METRIC_NAME)
+                .collect(),
+            family_matchers: metrics.family_matchers(),
             metrics,
         }
     }
@@ -31,6 +35,6 @@ impl<'a> GroupSelector<'a> {
     /// The matchers for the index, in which the key of a group's family has the place of the metric
     /// name. `None` if no group is selected.
     pub(crate) fn index_matchers(&self) -> Option<Vec<&Matcher>> {
-        Some(self.of_labels.iter().copied().chain(self.of_families.as_ref()?).collect())
+        Some(self.label_matchers.iter().copied().chain(self.family_matchers.as_ref()?).collect())
     }
 }

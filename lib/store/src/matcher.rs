@@ -98,10 +98,10 @@ impl Matcher {
         let name = name.into();
         let value = value.into();
         let (pattern, mut candidates) = match op {
-            MatchOp::Equal | MatchOp::NotEqual => (None, CandidateValues::of_value(&value)),
+            MatchOp::Equal | MatchOp::NotEqual => (None, CandidateValues::from_value(&value)),
             MatchOp::Regex | MatchOp::NotRegex => {
                 if let Some(values) = listed_values(&value) {
-                    let candidates = CandidateValues::of_values(&values);
+                    let candidates = CandidateValues::from_values(&values);
                     (Some(Pattern::Values(values.into())), candidates)
                 } else {
                     let invalid = |reason| InvalidRegex {
@@ -110,7 +110,7 @@ impl Matcher {
                         reason,
                     };
                     let (regex, pattern) = anchored(&value).map_err(invalid)?;
-                    (Some(Pattern::Regex(regex)), CandidateValues::of_pattern(&value, &pattern))
+                    (Some(Pattern::Regex(regex)), CandidateValues::from_pattern(&value, &pattern))
                 }
             }
         };
@@ -188,12 +188,12 @@ impl Matcher {
 /// Candidates of `=` and `=~`. The negated operators have the same ones, and the opposite
 /// `others_pass`.
 impl CandidateValues {
-    fn of_value(value: &str) -> Self {
+    fn from_value(value: &str) -> Self {
         let prefixes = vec![ValuePrefix { start: value.into(), is_exact: true }];
         CandidateValues { others_pass: false, prefixes }
     }
 
-    fn of_values(values: &[String]) -> Self {
+    fn from_values(values: &[String]) -> Self {
         let exact = |value: &String| ValuePrefix { start: value.clone().into(), is_exact: true };
         let prefixes = if values.len() <= MAX_PREFIXES {
             values.iter().map(exact).collect()
@@ -203,12 +203,12 @@ impl CandidateValues {
         CandidateValues { others_pass: false, prefixes }
     }
 
-    fn of_pattern(text: &str, pattern: &Hir) -> Self {
+    fn from_pattern(text: &str, pattern: &Hir) -> Self {
         if is_wildcard(pattern) {
             return CandidateValues { others_pass: true, prefixes: Vec::new() };
         }
         if text == ".+" {
-            return CandidateValues { others_pass: true, ..CandidateValues::of_value("") };
+            return CandidateValues { others_pass: true, ..CandidateValues::from_value("") };
         }
         let starts = Extractor::new().limit_total(MAX_PREFIXES).extract(pattern);
         let prefixes = match starts.literals() {

@@ -258,7 +258,7 @@ fn check_sampling(sampling: &Sampling, checks: &mut Checks) {
     for (field, rate) in
         services.chain(sampling.min_probability.map(|rate| ("min_probability".into(), rate)))
     {
-        if rate > 1.0 || Weight::of_rate(rate).is_err() {
+        if rate > 1.0 || Weight::from_rate(rate).is_err() {
             checks.invalid(&field, rate, "a probability from 0.000001 to 1, such as 0.1 for 10 %");
         }
     }

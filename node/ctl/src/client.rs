@@ -145,7 +145,7 @@ impl AdminArgs {
         };
         let text = std::fs::read_to_string(&file)
             .with_context(|| format!("cannot read {}", file.display()))?;
-        TrustedCas::of_pem(&text)
+        TrustedCas::from_pem(&text)
             .map(Some)
             .with_context(|| format!("{} contains no certificate", file.display()))
     }

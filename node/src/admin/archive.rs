@@ -41,7 +41,7 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    pub(crate) fn of_this_program() -> Self {
+    pub(crate) fn for_this_program() -> Self {
         let program = std::env::current_exe().unwrap_or_default();
         let folder = program.ancestors().nth(2).unwrap_or(Path::new("/"));
         Archive { folder: folder.to_owned(), hashes: OnceCell::new() }

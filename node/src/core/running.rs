@@ -138,7 +138,8 @@ async fn start_core(
         .context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);
     let all_bytes = process.budgets().queries_bytes;
-    let restore_from = backup::of_pending_restore(&*process.folder().disk, &config.backup).await?;
+    let restore_from =
+        backup::pending_restore_source(&*process.folder().disk, &config.backup).await?;
     let environment = Environment {
         disk: process.folder().disk.clone(),
         clock: process.clock(),

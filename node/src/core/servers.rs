@@ -120,13 +120,13 @@ impl CoreProcess {
         let process = &mut self.process;
         let Protection { keys, tls } =
             process.endpoints().identity().map_or_else(Protection::default, |identity| {
-                Protection::of_admin_port(
+                Protection::for_admin_port(
                     &process.config().listen,
                     process.endpoints().ports().is_exposed(),
                     identity.server.clone(),
                 )
             });
-        let archive = Arc::new(Archive::of_this_program());
+        let archive = Arc::new(Archive::for_this_program());
         let service = AdminService {
             api,
             core: self.core.handle().clone(),

@@ -182,7 +182,7 @@ impl Shop {
             ..span(id, parent, operation.name, end_ns, (duration_ns, failed))
         });
         if is_kept {
-            spans.push(of_service(operation.service, version, pod, own));
+            spans.push(service_spans(operation.service, version, pod, own));
         }
         (duration_ns, failed)
     }
@@ -231,7 +231,7 @@ fn text((key, value): (&str, &str)) -> KeyValue {
     attribute(key, Value::StringValue(value.into()))
 }
 
-fn of_service(service: &str, version: &str, pod: u32, spans: Vec<Span>) -> ResourceSpans {
+fn service_spans(service: &str, version: &str, pod: u32, spans: Vec<Span>) -> ResourceSpans {
     let pod = format!("{service}-{}-{pod}", version.replace('.', ""));
     let attributes =
         [("service.name", service), ("service.version", version), ("k8s.pod.name", &pod)]

@@ -112,7 +112,7 @@ pub fn routes(health: Health) -> Routes {
 }
 
 async fn cluster_response(health: &Health) -> Response {
-    let cluster = health.of_cluster().await;
+    let cluster = health.cluster_health().await;
     let code = match cluster.as_ref().map(|cluster| cluster.level) {
         None => StatusCode::NOT_FOUND,
         Some(HealthLevel::Healthy | HealthLevel::Degraded) => StatusCode::OK,

@@ -116,7 +116,7 @@ impl Health {
     }
 
     /// Returns `None` on an edge, and on a core that is still starting.
-    pub(super) async fn of_cluster(&self) -> Option<ClusterHealth> {
+    pub(super) async fn cluster_health(&self) -> Option<ClusterHealth> {
         Some(self.shared.cluster.get()?.health().await)
     }
 

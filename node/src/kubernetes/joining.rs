@@ -96,7 +96,7 @@ pub(crate) async fn keep_ca_published(
         let ca = identity.credentials().ca;
         let is_own = |cas| identity.knows(cas);
         match installation.publish_ca(&ca, &instance).await {
-            Ok(published) if TrustedCas::of_pem(&published).is_some_and(is_own) => {
+            Ok(published) if TrustedCas::from_pem(&published).is_some_and(is_own) => {
                 drop(not_ready.take());
                 if published != ca
                     && cluster.leads_metadata()

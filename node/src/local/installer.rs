@@ -78,7 +78,7 @@ pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) 
         .filter(|admin| !join.contains(admin));
     let cores = Cores {
         addresses: own.into_iter().chain(join.iter().cloned()).chain(known).collect(),
-        ca: TrustedCas::of_pem(&credentials.ca).context("the CA certificate is damaged")?,
+        ca: TrustedCas::from_pem(&credentials.ca).context("the CA certificate is damaged")?,
     };
     match step {
         Step::Name => println!("{}", credentials.name),

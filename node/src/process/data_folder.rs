@@ -35,7 +35,7 @@ impl DataFolder {
         let disk = open_disk(options)?;
         let path = options.data.clone();
         let lock = DataDir::take(&*disk).await.with_context(|| cannot_open(&path))?;
-        let meter = DiskMeter::of_core(path.clone());
+        let meter = DiskMeter::for_core(path.clone());
         Ok(DataFolder {
             disk,
             reserve_bytes: BUILT_IN_EDGE_RESERVE_BYTES,
@@ -49,7 +49,7 @@ impl DataFolder {
         let disk = open_disk(options)?;
         let path = options.data.clone();
         let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
-        let meter = DiskMeter::of_edge(path.clone());
+        let meter = DiskMeter::for_edge(path.clone());
         Ok(DataFolder { disk, reserve_bytes: EDGE_RESERVE_BYTES, meter, path, _lock: lock })
     }
 

@@ -37,13 +37,13 @@ pub(super) struct DiskMeter {
 
 impl DiskMeter {
     /// On a full disk, this frees the reserve for the writes of the start.
-    pub(super) fn of_core(folder: PathBuf) -> Self {
+    pub(super) fn for_core(folder: PathBuf) -> Self {
         let meter = DiskMeter { folder, is_core: true, is_full: Arc::default() };
         meter.update();
         meter
     }
 
-    pub(super) fn of_edge(folder: PathBuf) -> Self {
+    pub(super) fn for_edge(folder: PathBuf) -> Self {
         DiskMeter { folder, is_core: false, is_full: Arc::default() }
     }
 

@@ -52,7 +52,7 @@ impl Endpoints {
                 follow_files(listen.tls.clone(), certificates.clone())?,
             );
         }
-        let protection = Protection::of_clients(listen, ports.is_exposed(), certificates)
+        let protection = Protection::for_clients(listen, ports.is_exposed(), certificates)
             .with_client_certificates(listen)?;
         let guard = Guard {
             access: Arc::default(),

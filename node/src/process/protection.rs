@@ -29,7 +29,7 @@ impl Protection {
     }
 
     /// The protection of the ports for clients.
-    pub(crate) fn of_clients(
+    pub(crate) fn for_clients(
         listen: &Listen,
         is_exposed: bool,
         certificates: Arc<ServerCertificates>,
@@ -47,7 +47,7 @@ impl Protection {
 
     /// No proxy stands in front of the admin port, since new nodes have to reach it. They always
     /// speak TLS.
-    pub(crate) fn of_admin_port(
+    pub(crate) fn for_admin_port(
         listen: &Listen,
         is_exposed: bool,
         certificates: Arc<ServerCertificates>,
@@ -163,7 +163,7 @@ mod tests {
             let listen =
                 Config::parse("test".as_ref(), &format!("listen: {section}")).unwrap().listen;
             let is_exposed = Ports::new(&listen, 0).unwrap().is_exposed();
-            let found = [Protection::of_clients, Protection::of_admin_port]
+            let found = [Protection::for_clients, Protection::for_admin_port]
                 .map(|of| of(&listen, is_exposed, Arc::default()))
                 .map(|protection| (protection.keys, protection.has_tls()));
             assert_eq!(found, [of_clients, of_admin], "{section}");

@@ -47,7 +47,7 @@ impl CumulativeBuckets {
 
     /// The label `le` of each bound, with the weight of the group's spans up to this bound. Call
     /// `prepare` for the group first.
-    pub(super) fn of_group<'a>(
+    pub(super) fn for_group<'a>(
         &'a self,
         row: &'a GroupTotals,
     ) -> impl Iterator<Item = (&'a str, u128)> {
@@ -91,7 +91,7 @@ mod tests {
     ) -> Vec<(String, u128)> {
         let (row, layouts) = row(by_layout);
         cumulative.prepare(&row, &layouts, &Naming::default());
-        cumulative.of_group(&row).map(|(le, weight)| (le.to_owned(), weight)).collect()
+        cumulative.for_group(&row).map(|(le, weight)| (le.to_owned(), weight)).collect()
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl Lines {
             }
             Family::Latency => {
                 self.buckets.prepare(row, layouts, &self.naming);
-                for (le, weight) in self.buckets.of_group(row) {
+                for (le, weight) in self.buckets.for_group(row) {
                     let _ =
                         writeln!(text, "{name}_bucket{{{labels},le=\"{le}\"}} {}", spans(weight));
                 }

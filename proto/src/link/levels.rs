@@ -25,7 +25,7 @@ impl Levels {
     pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 1 };
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
-    pub fn of_edge_in(self, level: u32) -> u32 {
+    pub fn edge_level_in(self, level: u32) -> u32 {
         level.min(self.newest).max(Self::SUPPORTED.oldest)
     }
 

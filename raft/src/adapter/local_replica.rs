@@ -42,7 +42,7 @@ impl LocalReplica {
     /// The timeline of the saved vote. It is `None` unless the replica is open and has one.
     pub(crate) fn timeline(&self) -> Option<Timeline> {
         let encoded = self.streams().reader().metadata(self.state()?.stream, VOTE).ok()??;
-        Some(Timeline::of_term(decode_vote(&encoded)?.leader_id.term))
+        Some(Timeline::from_term(decode_vote(&encoded)?.leader_id.term))
     }
 
     /// The number of entries that are in the backup. It is `None` if the log is not backed up.

@@ -94,7 +94,7 @@ impl ReplicaCopy<'_> {
         position: LogPosition,
     ) -> Result<Vec<(MetadataKey, Bytes)>, CopyError> {
         let mut vote = required_vote(export.vote)?;
-        if Timeline::of_term(vote.leader_id.term)
+        if Timeline::from_term(vote.leader_id.term)
             < self.node.membership().timeline_of(self.replica.id().number())
         {
             return Err(CopyError::EarlierTimeline);

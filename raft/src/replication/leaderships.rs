@@ -107,7 +107,7 @@ impl RaftGroup {
 
     /// Records a core's response to `lead`.
     pub(super) async fn note_follower(&self, core: u64, lead: &LedGroup, state: FollowerState) {
-        if Timeline::of_term(lead.term) < self.node.membership().timeline_of(self.id.number()) {
+        if Timeline::from_term(lead.term) < self.node.membership().timeline_of(self.id.number()) {
             return;
         }
         let before = self.heard().followers.insert(core, (state, Instant::now()));
@@ -157,7 +157,7 @@ impl RaftGroup {
         let stage = self.stage.borrow().clone();
         match stage {
             Stage::Running(instance)
-                if instance.timeline == Timeline::of_term(lead.term)
+                if instance.timeline == Timeline::from_term(lead.term)
                     && !self.activity.is_stalled() =>
             {
                 self.follow(&instance, vote, lead)

@@ -29,7 +29,7 @@ impl RaftGroup {
         let proposed = timeout(PROPOSE_TIMEOUT, self.propose_until_applied(content)).await;
         if let Ok(Ok(entry)) = &proposed {
             let mut latest = self.proposed.lock();
-            *latest = (*latest).max((Timeline::of_term(entry.term), entry.index + 1));
+            *latest = (*latest).max((Timeline::from_term(entry.term), entry.index + 1));
         }
         proposed.unwrap_or_else(|_| {
             if self.node.is_alone() {

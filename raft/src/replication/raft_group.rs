@@ -116,8 +116,9 @@ impl RaftGroup {
     /// timelines must not talk to each other: the same index may stand for different entries in
     /// them.
     pub(crate) fn instance_for(&self, vote: Vote) -> Result<Arc<Instance>, ReplicationError> {
-        let is_related =
-            |instance: &Arc<Instance>| instance.timeline == Timeline::of_term(vote.leader_id.term);
+        let is_related = |instance: &Arc<Instance>| {
+            instance.timeline == Timeline::from_term(vote.leader_id.term)
+        };
         Some(self.instance()?).filter(is_related).ok_or(ReplicationError::Rebuilt(self.id))
     }
 

@@ -216,7 +216,7 @@ impl EdgeSetup {
         let destination = |exporter| Destination {
             is_sampled: true,
             concurrency: 3,
-            ..Destination::of_traces("destination", exporter)
+            ..Destination::for_traces("destination", exporter)
         };
         let options = tributary_forward::Options {
             dir: "forwarding".into(),

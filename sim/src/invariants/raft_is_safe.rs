@@ -260,7 +260,7 @@ fn first_index(append: &AppendEntries) -> u64 {
 }
 
 fn key(raft_group: u32, vote: Option<Vote>) -> (u32, Timeline) {
-    (raft_group, Timeline::of_term(term_of(vote).0))
+    (raft_group, Timeline::from_term(term_of(vote).0))
 }
 
 fn term_of(vote: Option<Vote>) -> Term {

@@ -46,7 +46,7 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     tally
 }
 
-pub(crate) fn of_regions(tally: &Tally, is_chosen: impl Fn(&str) -> bool) -> Tally {
+pub(crate) fn in_regions(tally: &Tally, is_chosen: impl Fn(&str) -> bool) -> Tally {
     let mut chosen = Tally::default();
     for (series, end, delta) in tally.deltas().filter(|(series, ..)| is_chosen(&series.region)) {
         chosen.add(Arc::clone(series), end, delta);
@@ -55,7 +55,7 @@ pub(crate) fn of_regions(tally: &Tally, is_chosen: impl Fn(&str) -> bool) -> Tal
 }
 
 /// Returns the pseudo span name for the series of a dependency.
-pub(crate) fn of_call(span_name: &str, peer: &str) -> String {
+pub(crate) fn call_name(span_name: &str, peer: &str) -> String {
     format!("{OF_CALL}{span_name} to {peer}")
 }
 
@@ -72,7 +72,7 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
             Family::Instances => {
                 format!("{OF_INSTANCE}{}", dimension("instance"))
             }
-            Family::Dependencies => of_call(span_name, dimension("peer")),
+            Family::Dependencies => call_name(span_name, dimension("peer")),
             Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
             Family::Otlp => unreachable!("a tally has no OTLP deltas"),
             Family::Services | Family::Peers => unreachable!("the oracle counts no aggregates"),

@@ -13,7 +13,7 @@ use super::world::World;
 use crate::clock::now_ms;
 use crate::cluster::{CoreNode, EdgeNode, GRACE, Life};
 use crate::invariants::{self, AllowedLosses, Counted, Healed, RECOVERY, Violation};
-use crate::oracle::{HeldMetrics, Tally, of_regions, tally_of};
+use crate::oracle::{HeldMetrics, Tally, in_regions, tally_of};
 use crate::plan::Fault;
 use crate::random::{between, one_in, pause};
 
@@ -223,7 +223,7 @@ impl World {
                 invariants::acked_batches_stay(*shard, &held, acked_spans)?;
                 invariants::acked_metrics_stay(*shard, &metrics, acked_metrics)?;
             }
-            let covered = of_regions(&covered, |region| destructive_faults.is_safe(region));
+            let covered = in_regions(&covered, |region| destructive_faults.is_safe(region));
             invariants::completeness_covers(*shard, complete_to_ms, &held, &covered)?;
         }
         invariants::repeats_count_once(&all, &oracle.borrow())?;

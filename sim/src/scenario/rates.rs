@@ -6,7 +6,7 @@ use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, StoreHandle, Ti
 
 use super::world::World;
 use crate::invariants::{self, AllowedLosses, ExpectedRates, Violation};
-use crate::oracle::{CROWDED, Tally, of_call};
+use crate::oracle::{CROWDED, Tally, call_name};
 use crate::random::{between, one_of};
 
 const TENANTS: [&str; 3] = ["default", "shop", CROWDED];
@@ -31,9 +31,9 @@ impl World {
         let from_ms = to_ms - one_of([WINDOW_MS, 45_000, 1_000_000]);
         let range = TimeRange { from_ms, to_ms };
         let all_time = TimeRange { from_ms: i64::MIN, to_ms: i64::MAX };
-        let of_call = of_call("render", "");
+        let render_call = call_name("render", "");
         let is_render = |series: &Series| {
-            series.span_name == "render" || series.span_name.starts_with(&of_call)
+            series.span_name == "render" || series.span_name.starts_with(&render_call)
         };
         for (tenant, range) in [("default", range), ("shop", all_time)] {
             self.delete(tenant, "span_name", "render", range).await;

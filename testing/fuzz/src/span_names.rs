@@ -23,7 +23,7 @@ pub fn check(data: &[u8]) {
     }
     let names = sample.without_template.spans().keys();
     let in_use =
-        NamesInUse { of_rules: names.clone().take(1).cloned().collect(), ..NamesInUse::default() };
+        NamesInUse { in_rules: names.clone().take(1).cloned().collect(), ..NamesInUse::default() };
     let mut known = ServiceTemplates::default();
     let changes = propose(&sample, &known).into_changes(&known, &in_use, FREE_BYTES, 0);
     known.apply(changes.clone());
@@ -31,7 +31,7 @@ pub fn check(data: &[u8]) {
     let matcher = TemplateMatcher::new(&known, true);
     for name in names {
         let Some(template) = matcher.find(name) else { continue };
-        assert!(template == name || !in_use.of_rules.contains(name), "{name:?} is not kept");
+        assert!(template == name || !in_use.in_rules.contains(name), "{name:?} is not kept");
         // Apart from its wildcards, a template is a part of the name, in the same order.
         let mut rest = name.chars();
         let is_in_name = |wanted| wanted == '*' || rest.any(|found| found == wanted);

@@ -38,7 +38,7 @@ impl Delta {
     }
 
     /// The delta of one span, with the default buckets.
-    pub fn of_span(duration_ns: u64) -> Self {
+    pub fn from_duration(duration_ns: u64) -> Self {
         let mut delta = Delta::default();
         delta.observe(duration_ns, &*BOUNDS_NS);
         delta
@@ -106,14 +106,15 @@ mod tests {
 
     #[test]
     fn a_bucket_includes_its_upper_bound() {
-        let bucket = |ns| Delta::of_span(ns).buckets.iter().position(|count| *count == 1).unwrap();
+        let bucket =
+            |ns| Delta::from_duration(ns).buckets.iter().position(|count| *count == 1).unwrap();
         assert_eq!([0, 2_000_000, 2_000_001].map(bucket), [0, 0, 1]);
         assert_eq!([15_000_000_000, 15_000_000_001, u64::MAX].map(bucket), [15, 16, 16]);
     }
 
     #[test]
     fn durations_are_rounded_half_up() {
-        let sums = [499, 500, 1499, 1500, u64::MAX].map(|ns| Delta::of_span(ns).sum_us);
+        let sums = [499, 500, 1499, 1500, u64::MAX].map(|ns| Delta::from_duration(ns).sum_us);
         assert_eq!(sums, [0, 1, 1, 2, 18_446_744_073_709_552]);
     }
 }

@@ -135,7 +135,11 @@ impl Drawn {
     ) -> Span {
         let group = GroupId(rng.below(NAMES) * SERVICES + service);
         let duration_ns = draw_duration(rng);
-        self.deltas.push((group, WindowEnd::of(end_ns), Delta::of_span(duration_ns.unwrap_or(0))));
+        self.deltas.push((
+            group,
+            WindowEnd::of(end_ns),
+            Delta::from_duration(duration_ns.unwrap_or(0)),
+        ));
         group_span(groups, group, end_ns, duration_ns, rng)
     }
 }
@@ -215,7 +219,7 @@ mod tests {
             assert_eq!(counted.len(), drawn.deltas.len());
             for (span, (group, end, delta)) in counted.iter().zip(&drawn.deltas) {
                 let took = span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano);
-                assert_eq!(*delta, Delta::of_span(took));
+                assert_eq!(*delta, Delta::from_duration(took));
                 assert_eq!(*end, WindowEnd::of(span.end_time_unix_nano));
                 assert_eq!(span.name, groups.series(*group).name);
             }

@@ -52,11 +52,13 @@ impl<'a> SeriesCounts<'a> {
         }
         let naming = self.naming;
         let series_before = self.series;
-        let families =
-            groups.fields.iter().filter(|field| Field::of_name(&field.name) == Some(Field::Family));
+        let families = groups
+            .fields
+            .iter()
+            .filter(|field| Field::from_name(&field.name) == Some(Field::Family));
         let families = families
             .flat_map(|field| &field.largest)
-            .filter_map(|(key, count)| Some((Family::of_key(key)?, *count)));
+            .filter_map(|(key, count)| Some((Family::from_key(key)?, *count)));
         let others = Vec::from_iter(families.filter(|(family, _)| *family != Family::Spans));
         let counters = others
             .iter()
@@ -80,7 +82,8 @@ impl<'a> SeriesCounts<'a> {
             (self.series - series_before).div_ceil(groups.count.saturating_sub(counters).max(1));
         self.series += counters;
         for field in &groups.fields {
-            if let Some(name) = Field::of_name(&field.name).filter(|name| *name != Field::Family) {
+            if let Some(name) = Field::from_name(&field.name).filter(|name| *name != Field::Family)
+            {
                 let series = if matches!(name, Field::Label(_)) { 1 } else { series_per_group };
                 self.add_field(&naming.label(name), field, series);
             }

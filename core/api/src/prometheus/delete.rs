@@ -44,19 +44,19 @@ pub(crate) async fn delete_series(
         return Err(ApiError::bad_parameter("end", problem));
     }
     let latest = api.now_ms().saturating_add(MAX_AHEAD_MS);
-    let of_windows = TimeRange { from_ms: start.min(latest), to_ms: end.min(latest) };
-    let of_samples = TimeRange { from_ms: start.saturating_sub(1).min(latest), ..of_windows };
+    let windows_range = TimeRange { from_ms: start.min(latest), to_ms: end.min(latest) };
+    let samples_range = TimeRange { from_ms: start.saturating_sub(1).min(latest), ..windows_range };
     // All selectors are checked before anything is deleted.
     let mut deletes = Vec::new();
     let selectors = selectors(&parameters)?;
-    let event = audit_event(&selectors, of_windows).of_tenant(api.tenant());
+    let event = audit_event(&selectors, windows_range).with_tenant(api.tenant());
     for series in selectors {
         let groups = whole_groups(&series, &api.storage().naming)
             .map_err(|error| ApiError::bad_parameter("match[]", error))?;
-        if groups.is_some() && !of_windows.is_empty() {
-            deletes.push(delete_request(&api, groups, vec![no_series()], of_windows));
+        if groups.is_some() && !windows_range.is_empty() {
+            deletes.push(delete_request(&api, groups, vec![no_series()], windows_range));
         }
-        deletes.push(delete_request(&api, None, series, of_samples));
+        deletes.push(delete_request(&api, None, series, samples_range));
     }
     if deletes.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));

@@ -25,10 +25,10 @@ pub(crate) async fn query(api: TenantApi, parameters: Parameters) -> Result<Resp
         let tenant = api.tenant().clone();
         let start = start.max(0) - 1;
         let selection = Selection { tenant, matchers, start, end };
-        let of_selector = api.source().exemplars(&selection).await?;
-        found.series.extend(of_selector.series);
-        found.warnings.extend(of_selector.warnings);
-        found.infos.extend(of_selector.infos);
+        let selected = api.source().exemplars(&selection).await?;
+        found.series.extend(selected.series);
+        found.warnings.extend(selected.warnings);
+        found.infos.extend(selected.infos);
     }
     let ExemplarSet { mut series, warnings, infos } = found;
     // Several selectors may match the same series.

@@ -79,7 +79,7 @@ pub(crate) const GENERATIONS: &str = "generations";
 pub(crate) const RESTORES: &str = "restores";
 
 /// The folder of one shard in [`MANIFESTS`] or [`TABLES`].
-pub(crate) fn of_shard(folder: &str, shard: ShardId) -> String {
+pub(crate) fn shard_folder(folder: &str, shard: ShardId) -> String {
     format!("{folder}/{:05}", shard.0)
 }
 
@@ -111,7 +111,7 @@ impl fmt::Display for ManifestName {
         write!(
             f,
             "{}/{timeline}-{time_ms:013}-{entries}-{log_from_ms:013}",
-            of_shard(MANIFESTS, shard)
+            shard_folder(MANIFESTS, shard)
         )
     }
 }
@@ -137,7 +137,7 @@ impl Dated for ManifestName {
 
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{:032x}", of_shard(TABLES, self.shard), self.hash)
+        write!(f, "{}/{:032x}", shard_folder(TABLES, self.shard), self.hash)
     }
 }
 

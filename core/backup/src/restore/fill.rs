@@ -155,7 +155,7 @@ async fn import_tables(
     if may_resume && replica.replay(Vec::new()).await.is_ok() {
         let state = *replica.state.borrow();
         if let Some(ReplicaState { applied, .. }) = state
-            && Timeline::of_term(applied.leader.term) == timeline
+            && Timeline::from_term(applied.leader.term) == timeline
             && (entries.max(1)..=chain.entries).contains(&applied.entries)
         {
             return Ok(applied.entries);

@@ -40,7 +40,7 @@ impl Plan {
         records: &[RestoreRecord],
         until_ms: Option<i64>,
     ) -> Result<Plan> {
-        let mut plan = Plan::of_metadata(source, records, until_ms).await?;
+        let mut plan = Plan::from_metadata(source, records, until_ms).await?;
         let shards = all_shards(plan.metadata.membership.shards);
         let mut selector = Selector::default();
         let mut chains = selector.select(source, &shards, until_ms.unwrap_or(i64::MAX)).await?;
@@ -51,7 +51,7 @@ impl Plan {
         if until_ms.is_none() && !records.iter().any(went_back) {
             expect_uploaded(&mut chains, &plan.metadata.backup);
         }
-        plan.gaps.extend(Gap::of_shards(shards.into_keys(), &chains));
+        plan.gaps.extend(Gap::in_shards(shards.into_keys(), &chains));
         plan.end_ms = chains.values().map(|chain| chain.time_ms).min().unwrap_or(plan.end_ms);
         plan.table_bytes = chains.values().map(|chain| chain.table_bytes).sum();
         let log = selector
@@ -104,7 +104,7 @@ impl Plan {
 
     /// The cluster metadata is that of the time, with the latest nodes, since these are the ones
     /// that run now.
-    pub(super) async fn of_metadata(
+    pub(super) async fn from_metadata(
         source: &Bucket,
         records: &[RestoreRecord],
         until_ms: Option<i64>,
@@ -131,7 +131,7 @@ impl Plan {
         let State { content: (then, _), time_ms, has_damaged_successor } =
             then.ok_or_else(|| BackupError::damaged(names[0]))?;
         let (mut metadata, ca) = latest.content;
-        let saved = ca.as_ref().and_then(|ca| TrustedCas::of_pem(&ca.certificate));
+        let saved = ca.as_ref().and_then(|ca| TrustedCas::from_pem(&ca.certificate));
         if saved.is_some_and(|saved| metadata.return_to_ca(saved)) {
             warn!("the backup lacks the new CA: run 'tributary ctl ca rotate' after the restore");
         }

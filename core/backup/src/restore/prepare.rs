@@ -82,7 +82,7 @@ impl Restore<'_> {
         PendingRestore { url, accepts_loss: self.accepts_loss, record }.write(files).await?;
         metadata.backup = Arc::default();
         // A restore from another copy of the bucket may have had the same generation.
-        metadata.sign_outs = Arc::new(SignOuts::of_everybody(now_ms));
+        metadata.sign_outs = Arc::new(SignOuts::for_everybody(now_ms));
         let shards = metadata.membership.shards;
         let losses = Arc::make_mut(&mut metadata.losses);
         gaps.iter().filter_map(|gap| gap.loss(shards, now_ms)).for_each(|loss| losses.record(loss));

@@ -129,7 +129,7 @@ async fn fill_and_seal(
     // This comes first, since an attempt after a crash takes a sealed replica as it is. What a
     // survivor lacks is reported by the edges.
     let replaced = lost.iter().filter(|(_, (parked, _))| parked.position().is_none());
-    for gap in Gap::of_shards(replaced.map(|(shard, _)| *shard), &chains) {
+    for gap in Gap::in_shards(replaced.map(|(shard, _)| *shard), &chains) {
         if let Some(loss) = gap.loss(state.membership.shards, cluster.now_ms()) {
             cluster.record_loss(loss).await?;
         }
@@ -226,7 +226,7 @@ fn unaccepted_gaps(
         Purpose::Restore { accepts_loss } => accepts_loss,
         Purpose::Repair => state.membership.rebuilds[&shard.0].accepts_loss,
     };
-    Gap::of_shards(lost.keys().copied().filter(|shard| !accepts_loss(shard)), chains)
+    Gap::in_shards(lost.keys().copied().filter(|shard| !accepts_loss(shard)), chains)
 }
 
 /// Seals a replica that was filled from a chain. Without one, it keeps a survivor or begins empty.

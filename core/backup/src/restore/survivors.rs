@@ -21,7 +21,7 @@ pub(crate) async fn take_over(bucket: &Bucket, state: &mut RestoredState) -> Res
     let bucket = &bucket.retrying_for(RETRY_TIMEOUT);
     let cluster = state.metadata.membership.cluster.clone();
     bucket.claim(&cluster).await?;
-    let uploaded = match Plan::of_metadata(bucket, &[], None).await {
+    let uploaded = match Plan::from_metadata(bucket, &[], None).await {
         Err(BackupError::NoBackup { .. }) => None,
         plan => Some(plan?),
     };

@@ -46,6 +46,6 @@ pub(super) async fn check_restore(
             problems.push(format!("files of {} are damaged or missing", chain.newest_tables));
         }
     }
-    let gaps = Gap::of_shards(shards.into_iter(), &chains);
+    let gaps = Gap::in_shards(shards.into_iter(), &chains);
     Ok(gaps.iter().map(Gap::to_string).chain(problems).collect())
 }

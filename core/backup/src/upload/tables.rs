@@ -19,7 +19,7 @@ use tributary_store::export::{FileSum, Manifest, Part};
 use super::uploader::Uploader;
 use crate::error::{BackupError, Result};
 use crate::objects::names::{
-    MANIFESTS, MAX_CLOCK_OFFSET_MS, ManifestName, TABLES, TableName, of_shard,
+    MANIFESTS, MAX_CLOCK_OFFSET_MS, ManifestName, TABLES, TableName, shard_folder,
 };
 use crate::objects::retention::day_of;
 
@@ -98,8 +98,8 @@ async fn upload(
 ) -> Result<()> {
     let Uploader { cluster, bucket, .. } = uploader;
     let stored = Stored {
-        manifests: bucket.list(&of_shard(MANIFESTS, shard)).await?,
-        tables: bucket.list(&of_shard(TABLES, shard)).await?.into_iter().collect(),
+        manifests: bucket.list(&shard_folder(MANIFESTS, shard)).await?,
+        tables: bucket.list(&shard_folder(TABLES, shard)).await?.into_iter().collect(),
     };
     // An error shows in the export too.
     let _ = timeout(MAX_COMPACTION_WAIT, cluster.store().compact(shard)).await;
@@ -109,7 +109,7 @@ async fn upload(
     let manifest = cluster.store().export(export, &[shard]).await?;
     let part = &manifest.parts[0];
     let time_ms = uploader.now_ms();
-    if Timeline::of_term(part.leader.term) != timeline {
+    if Timeline::from_term(part.leader.term) != timeline {
         return Ok(());
     }
     if has_changed_table(uploader, &stored, part).await? {

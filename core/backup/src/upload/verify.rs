@@ -15,7 +15,7 @@ use super::uploader::Uploader;
 use crate::error::{BackupError, Result};
 use crate::objects::names::{
     LOG, LogName, MANIFESTS, METADATA, ManifestName, ObjectName, RULES, StateName, TABLES,
-    TableName, of_shard,
+    TableName, shard_folder,
 };
 use crate::objects::retention::{Retention, by_shard, day_of};
 use crate::objects::selection::Selector;
@@ -199,7 +199,7 @@ impl Verifier<'_> {
         let bucket = &self.uploader.bucket;
         // The core that uploads the shard may have deleted an expired manifest and its files
         // meanwhile.
-        if bucket.names(&of_shard(MANIFESTS, manifest.shard)).await?.contains(manifest) {
+        if bucket.names(&shard_folder(MANIFESTS, manifest.shard)).await?.contains(manifest) {
             note_problem(&mut self.progress, format!("{error}, so {manifest} cannot be restored"));
             let _ = bucket.delete(vec![name]).await;
         }

@@ -55,7 +55,7 @@ impl Reporter<'_> {
         before: Option<&LabelSetCount>,
     ) -> CardinalityRow {
         let limits = self.registry.limits(self.tenant);
-        let active_series = limits.of_series(self.tenant).active_series;
+        let active_series = limits.series_limits(self.tenant).active_series;
         let limits = [
             limits.label_sets.map(|limit| limit_use("label_sets", count.limited, limit)),
             active_series

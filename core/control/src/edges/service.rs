@@ -112,7 +112,7 @@ impl EdgeService<'_> {
         Ok(ResponseKind::Hello(HelloResponse {
             cluster: self.cluster_id().to_vec().into(),
             shards: membership.shards.into(),
-            level: levels.of_edge_in(membership.level),
+            level: levels.edge_level_in(membership.level),
         }))
     }
 

@@ -13,7 +13,7 @@ pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
     let backup = &state.backup;
     let membership = &state.membership;
     let pending = backup
-        .of_all(membership)
+        .all_shards(membership)
         .filter(|shard| shard.is_none_or(|shard| shard.tables_round < backup.tables_round));
     let Verification { round, ended_ms, read_bytes, total_bytes, problems } =
         backup.verification.clone();

@@ -98,7 +98,8 @@ impl ClusterStatus {
         let mut shards = Vec::new();
         for view in views {
             let bytes = view.total_bytes().await.unwrap_or(0);
-            let complete_to_ms = view.completeness().of_awaited(|edge| membership.is_awaited(edge));
+            let complete_to_ms =
+                view.completeness().for_awaited_edges(|edge| membership.is_awaited(edge));
             shards.push(ShardStatus {
                 bytes,
                 complete_to_ms,

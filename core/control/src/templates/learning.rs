@@ -133,13 +133,13 @@ impl TemplateLearner {
         let latest = || self.cluster.access().tenant_registry().templates_of(tenant, service);
         let known = latest();
         let proposal = if has_news { self.propose(tenant, service, &known).await? } else { None };
-        let of_rules = self.rules.span_names(tenant, service);
-        let is_due = is_review || of_rules.iter().any(|name| !known.by_text.contains_key(name));
+        let in_rules = self.rules.span_names(tenant, service);
+        let is_due = is_review || in_rules.iter().any(|name| !known.by_text.contains_key(name));
         if proposal.is_none() && (known.by_text.is_empty() || !is_due) {
             return Ok(());
         }
         let changes =
-            self.changes(tenant, service, &known, proposal.unwrap_or_default(), of_rules).await?;
+            self.changes(tenant, service, &known, proposal.unwrap_or_default(), in_rules).await?;
         // An operator may have deleted the names that these changes take for kept.
         if changes.is_empty() || latest() != known {
             return Ok(());
@@ -195,7 +195,7 @@ impl TemplateLearner {
         service: &str,
         known: &ServiceTemplates,
         proposal: Proposal,
-        of_rules: BTreeSet<String>,
+        in_rules: BTreeSet<String>,
     ) -> Result<TemplateChanges, ControlError> {
         let now_ms = self.cluster.now_ms();
         let spans = self.spans_by_name(tenant, service, now_ms - ESTABLISHED_BEFORE_MS).await?;
@@ -203,13 +203,13 @@ impl TemplateLearner {
         let established = frequent.map(|(name, _)| name.clone()).collect();
         let registry = self.cluster.access().tenant_registry();
         let is_only_proposed = registry.template_mode(tenant) != TemplateMode::Apply;
-        let in_use = NamesInUse { of_rules, established, is_only_proposed };
+        let in_use = NamesInUse { in_rules, established, is_only_proposed };
         let free_bytes = off_runtime(|| free_bytes(&registry, tenant, known));
         let wants_more = !proposal.is_empty();
         let mut changes = proposal.into_changes(known, &in_use, free_bytes, now_ms);
         let learned = known.in_state(TemplateState::Learned).count();
         if free_bytes < LITTLE_BYTES || learned >= ServiceTemplates::MAX_LEARNED {
-            let is_in_use = |text: &str| spans.contains_key(text) || in_use.of_rules.contains(text);
+            let is_in_use = |text: &str| spans.contains_key(text) || in_use.in_rules.contains(text);
             changes.removed.extend(known.unused(now_ms - DAY_MS, is_in_use));
             if wants_more && changes.is_empty() {
                 warn!(%tenant, service, "a service has no room for more templates: pin more general ones with 'tributary ctl template pin'");

@@ -22,7 +22,7 @@ pub(super) struct Samples(BTreeMap<Tenant, BTreeMap<String, ServiceSample>>);
 pub(super) struct ServiceSample {
     pub(super) names: SampleOfService,
     /// The hashes of the names of one day, until they are too many.
-    of_day: BTreeSet<u64>,
+    names_today: BTreeSet<u64>,
     day: i64,
     has_news: bool,
 }
@@ -36,7 +36,7 @@ impl Samples {
         let Some(tenant) = tenant else { return };
         let own = self.0.entry(tenant).or_default().entry(service).or_default();
         if std::mem::replace(&mut own.day, day) != day {
-            own.of_day.clear();
+            own.names_today.clear();
         }
         own.has_news = true;
         let is_valid = |(name, _): &(String, u32)| name.len() <= Limit::LABEL_VALUE_LENGTH.allowed;
@@ -46,7 +46,7 @@ impl Samples {
         for (name, spans) in without_template.into_iter().filter(is_valid) {
             own.names.without_template.add(&name, spans);
             if !own.has_too_many_names() {
-                own.of_day.insert(xxh3_64(name.as_bytes()));
+                own.names_today.insert(xxh3_64(name.as_bytes()));
             }
         }
     }
@@ -83,7 +83,7 @@ impl Samples {
 
 impl ServiceSample {
     pub(super) fn has_too_many_names(&self) -> bool {
-        self.of_day.len() > MAX_HONEST_NAMES
+        self.names_today.len() > MAX_HONEST_NAMES
     }
 }
 

@@ -380,7 +380,7 @@ impl Examiner {
             let at_root = hours.get(&Subject { slice, target: target.clone() });
             let totals = at_root.and_then(|hours| hours.compared(change.kind)).unwrap_or_default();
             let root = Root { target, kind: change.kind };
-            self.symptoms.push(Symptom::of_drift(
+            self.symptoms.push(Symptom::from_drift(
                 subject.clone(),
                 change,
                 (root, totals),

@@ -143,7 +143,7 @@ mod tests {
         let steps = steps.map(|at| step(if at % STEPS_PER_DAY == 0 { earlier } else { 0.0 }));
         let totals = Compared { now: step(failures), usual: step(0.0) };
         let change = Change::new(ChangeKind::Failures, NOW_MS, NOW_MS + PAST_STEP_MS, totals);
-        is_habit(&change, &Past::of_steps(0, steps), |_, _| false)
+        is_habit(&change, &Past::from_steps(0, steps), |_, _| false)
     }
 
     #[test]

@@ -31,11 +31,11 @@ pub(super) fn find(kind: ChangeKind, usual: Totals, steps: &[Step], end_ms: i64)
         Some((Change::new(kind, since_ms, end_ms, totals), &steps[first..]))
     };
     if kind == ChangeKind::Failures {
-        let (change, steps) = likeliest(of_failures)?;
+        let (change, steps) = likeliest(failures_likelihood)?;
         return (change.totals.fails_more() && keeps_failing(change.totals, steps))
             .then_some(change);
     }
-    [of_geometric_mean, of_mean].into_iter().find_map(|likelihood| {
+    [geometric_mean_likelihood, mean_likelihood].into_iter().find_map(|likelihood| {
         let (change, steps) = likeliest(likelihood)?;
         let slow = steps.iter().filter(|step| change.shows_in(step.totals)).count();
         let lasts = slow >= LEAST_SLOW_STEPS && 2 * slow >= steps.len();
@@ -115,13 +115,13 @@ fn likeliest_start(
     best
 }
 
-fn of_failures(totals: Compared) -> f64 {
+fn failures_likelihood(totals: Compared) -> f64 {
     let is_higher = totals.now.failed_share() > LEAST_FACTOR * totals.usual.failed_share();
     if is_higher { totals.failures_exceed(1.0) } else { 0.0 }
 }
 
 /// The log-likelihood ratio if latencies were distributed exponentially.
-fn of_mean(totals @ Compared { now, usual }: Compared) -> f64 {
+fn mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     if !may_be_slower(totals) {
         return 0.0;
     }
@@ -130,7 +130,7 @@ fn of_mean(totals @ Compared { now, usual }: Compared) -> f64 {
 }
 
 /// The same if they were distributed log-normally, up to a constant factor.
-fn of_geometric_mean(totals @ Compared { now, usual }: Compared) -> f64 {
+fn geometric_mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     if !may_be_slower(totals) {
         return 0.0;
     }

@@ -38,10 +38,10 @@ impl Past {
             }
         };
         unless_too_much(aggregates.read(query, names, &mut add).await)?;
-        Ok(Past::of_steps(start_ms, by_step))
+        Ok(Past::from_steps(start_ms, by_step))
     }
 
-    pub(super) fn of_steps(start_ms: i64, steps: impl IntoIterator<Item = Totals>) -> Self {
+    pub(super) fn from_steps(start_ms: i64, steps: impl IntoIterator<Item = Totals>) -> Self {
         let mut sum = Totals::default();
         let mut sums = vec![sum];
         for totals in steps {

@@ -62,7 +62,8 @@ impl Description {
     /// The question whose answer names the labels of the change.
     pub(crate) fn question(&self) -> Option<Question> {
         let kind = self.root.kind;
-        matches!(kind, Slow | Failures).then(|| Question::of_change(kind, self.period, self.totals))
+        matches!(kind, Slow | Failures)
+            .then(|| Question::for_change(kind, self.period, self.totals))
     }
 
     pub(crate) fn sentence(&self, cause: Option<&Cause>) -> String {

@@ -64,7 +64,7 @@ pub(crate) struct Tracing<'a> {
 
 impl Symptom {
     /// `totals` are those of the root in the latest hour.
-    pub(crate) fn of_drift(
+    pub(crate) fn from_drift(
         subject: Subject,
         change: Change,
         (root, totals): (Root, Compared),

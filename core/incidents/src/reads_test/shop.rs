@@ -94,7 +94,7 @@ impl Shop {
             for group in call.aggregate().into_iter().chain([inbound]) {
                 let of_tenant = self.exemplars.entry(tenant.clone()).or_default();
                 let exemplars = of_tenant.entry(group.id(&tenant)).or_default();
-                exemplars.add(Exemplar::of_call(ids, end_ms - 1));
+                exemplars.add(Exemplar::for_call(ids, end_ms - 1));
             }
         }
     }

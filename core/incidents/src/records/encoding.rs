@@ -198,7 +198,7 @@ fn write_node(name: &str, kind: PeerKind) -> proto::Node {
 }
 
 fn read_node(proto::Node { name, kind }: proto::Node) -> Node {
-    Node { name, kind: PeerKind::of_name(&kind) }
+    Node { name, kind: PeerKind::from_name(&kind) }
 }
 
 fn write_call([caller, callee]: [String; 2]) -> proto::Call {

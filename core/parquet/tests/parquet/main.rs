@@ -19,7 +19,7 @@ async fn a_row_has_the_weighted_spans_of_one_group_and_minute() {
     sampled.observe_weighted(&Layout::default(), 1_000_000_000, 5 * SPAN_WEIGHT / 2);
     let tokens = Group { family: Family::Sum("input_tokens".into()), ..group("chat") };
     let of_tokens = Delta {
-        sum: tributary_model::Amount::of_whole(700).0 * u128::from(SPAN_WEIGHT),
+        sum: tributary_model::Amount::from_whole(700).0 * u128::from(SPAN_WEIGHT),
         buckets: Vec::new(),
         ..span(0)
     };

@@ -150,7 +150,7 @@ impl Callees {
         let label = |name: &str| labels.get(name).unwrap_or_default();
         let service = |name: &str| Node { name: name.into(), kind: PeerKind::Service };
         let own = label(&naming.service);
-        let kind = PeerKind::of_name(label(PEER_KIND));
+        let kind = PeerKind::from_name(label(PEER_KIND));
         let peer = labels.get(PEER).unwrap_or(OTHER);
         let known = (kind == PeerKind::Host).then(|| self.service_at(peer, own)).flatten();
         let peer = known.map_or_else(|| Node { name: peer.into(), kind }, service);
@@ -187,13 +187,13 @@ mod tests {
     use super::*;
 
     fn series(service: &str, peer: &str, ids: &[u8]) -> SeriesExemplars {
-        let call = |id: &u8| Exemplar::of_call(SpanIds { trace: [1; 16], span: [*id; 8] }, 0);
+        let call = |id: &u8| Exemplar::for_call(SpanIds { trace: [1; 16], span: [*id; 8] }, 0);
         let labels = Labels::from_pairs([("service_name", service), (PEER, peer)]);
         SeriesExemplars {
             labels,
             exemplars: ids.iter().map(call).collect(),
             unit_ns: 1,
-            of_samples: Vec::new(),
+            sample_exemplars: Vec::new(),
         }
     }
 

@@ -17,7 +17,7 @@ use super::histogram::histogram_quantile::{HistogramFunction, HistogramQuantile}
 use super::map::{self, Map, Mapping};
 use super::meter::Meter;
 use super::native::binary::CellOperation;
-use super::native::of_histograms::OfHistograms;
+use super::native::histogram_functions::HistogramFunctions;
 use super::native::ranges::NativeRanges;
 use super::native::sum::NativeSum;
 use super::negate::Negate;
@@ -189,9 +189,9 @@ impl Evaluation {
                 let frame = self.pop_floats()?;
                 self.push(Operand::Vector(frame))
             }
-            Op::OfHistograms(function) => {
+            Op::HistogramFunctions(function) => {
                 let frame = self.pop_vector()?;
-                self.run(OfHistograms { frame, function })
+                self.run(HistogramFunctions { frame, function })
             }
             Op::Absent(labels) => self.absent(labels),
             Op::Relabel(relabel) => {
@@ -347,7 +347,7 @@ impl Evaluation {
     ) -> Result<(), Error> {
         let operator = match buckets {
             Operand::Histograms(histograms) => {
-                HistogramQuantile::of_histograms(function, histograms, &self.meter)?
+                HistogramQuantile::from_histograms(function, histograms, &self.meter)?
             }
             Operand::Vector(buckets) => HistogramQuantile::new(function, buckets, &self.meter)?,
             Operand::Scalar(_) => return Err(wrong_operands()),
@@ -369,7 +369,7 @@ impl Evaluation {
             (Operand::Scalar(left), Operand::Scalar(right)) => {
                 let pairs = left.into_iter().zip(right);
                 let results =
-                    pairs.map(|(l, r)| op.of_floats.apply(l, r, l)).collect::<Option<Vec<_>>>();
+                    pairs.map(|(l, r)| op.elementwise.apply(l, r, l)).collect::<Option<Vec<_>>>();
                 // The parser accepts comparisons of scalars only with `bool`, so none is filtered
                 // out.
                 self.push_scalar(results.ok_or_else(wrong_operands)?)

@@ -56,12 +56,12 @@ pub fn result_fragments(value: Value) -> Box<dyn Iterator<Item = Fragment> + Sen
         }
         Value::Vector(samples) => {
             let start = once(text(r#""resultType":"vector","result":["#));
-            let samples = samples.into_iter().enumerate().flat_map(of_sample);
+            let samples = samples.into_iter().enumerate().flat_map(sample_fragments);
             Box::new(start.chain(samples).chain([text("]")]))
         }
         Value::Matrix(series) => {
             let start = once(text(r#""resultType":"matrix","result":["#));
-            let series = series.into_iter().enumerate().flat_map(of_series);
+            let series = series.into_iter().enumerate().flat_map(series_fragments);
             Box::new(start.chain(series).chain([text("]")]))
         }
     }
@@ -114,16 +114,18 @@ fn text(prefix: &'static str) -> Fragment {
 }
 
 /// The start of the object of the series at this index in the result.
-fn of_labels(index: usize, labels: Labels) -> Fragment {
+fn labels_fragment(index: usize, labels: Labels) -> Fragment {
     let prefix = if index == 0 { r#"{"metric":"# } else { r#",{"metric":"# };
     Fragment { prefix, content: Content::Labels(labels) }
 }
 
-fn of_sample((index, sample): (usize, Sample)) -> Vec<Fragment> {
+fn sample_fragments((index, sample): (usize, Sample)) -> Vec<Fragment> {
     let Sample { labels, time, value, histogram } = sample;
-    let mut fragments = vec![of_labels(index, labels)];
+    let mut fragments = vec![labels_fragment(index, labels)];
     match histogram {
-        Some(histogram) => fragments.extend(of_histogram(r#","histogram":"#, time, &histogram)),
+        Some(histogram) => {
+            fragments.extend(histogram_fragments(r#","histogram":"#, time, &histogram))
+        }
         None => {
             let content = Content::Point(time, value);
             fragments.push(Fragment { prefix: r#","value":"#, content });
@@ -133,7 +135,7 @@ fn of_sample((index, sample): (usize, Sample)) -> Vec<Fragment> {
     fragments
 }
 
-fn of_series((index, series): (usize, RangeSeries)) -> impl Iterator<Item = Fragment> {
+fn series_fragments((index, series): (usize, RangeSeries)) -> impl Iterator<Item = Fragment> {
     let RangeSeries { labels, points, histograms } = series;
     let end_of_points = (!points.is_empty()).then(|| text("]"));
     let end_of_histograms = (!histograms.is_empty()).then(|| text("]"));
@@ -143,9 +145,9 @@ fn of_series((index, series): (usize, RangeSeries)) -> impl Iterator<Item = Frag
         content: Content::Points(points.clone(), first..points.len().min(first + POINTS_AT_ONCE)),
     });
     let histograms = histograms.into_iter().enumerate().flat_map(|(index, (time, histogram))| {
-        of_histogram(if index == 0 { r#","histograms":["# } else { "," }, time, &histogram)
+        histogram_fragments(if index == 0 { r#","histograms":["# } else { "," }, time, &histogram)
     });
-    once(of_labels(index, labels))
+    once(labels_fragment(index, labels))
         .chain(points)
         .chain(end_of_points)
         .chain(histograms)
@@ -154,7 +156,11 @@ fn of_series((index, series): (usize, RangeSeries)) -> impl Iterator<Item = Frag
 }
 
 /// A histogram is written as its count, its sum and a list of its buckets with their bounds.
-fn of_histogram(prefix: &'static str, time: TimeMs, histogram: &NativeHistogram) -> Vec<Fragment> {
+fn histogram_fragments(
+    prefix: &'static str,
+    time: TimeMs,
+    histogram: &NativeHistogram,
+) -> Vec<Fragment> {
     let content = Content::Totals { time, count: histogram.count, sum: histogram.sum };
     let mut fragments = vec![Fragment { prefix, content }];
     fragments.extend(histogram.buckets().enumerate().map(|(index, bucket)| {

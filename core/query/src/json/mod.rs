@@ -40,7 +40,7 @@ impl Serialize for ExemplarsOf<'_> {
             value: Float,
             timestamp: Seconds,
         }
-        let SeriesExemplars { labels, exemplars, unit_ns, of_samples } = self.0;
+        let SeriesExemplars { labels, exemplars, unit_ns, sample_exemplars } = self.0;
         let of_spans = exemplars.iter().map(|Exemplar { duration_ns, end_ms, ids }| One {
             labels: Labels::from_pairs([
                 ("span_id", hex(&ids.span)),
@@ -49,14 +49,14 @@ impl Serialize for ExemplarsOf<'_> {
             value: Float(*duration_ns as f64 / *unit_ns as f64),
             timestamp: Seconds(*end_ms),
         });
-        let of_samples = of_samples.iter().map(|(time_ms, exemplar)| One {
+        let sample_exemplars = sample_exemplars.iter().map(|(time_ms, exemplar)| One {
             labels: exemplar.labels.clone(),
             value: Float(exemplar.value),
             timestamp: Seconds(*time_ms),
         });
         let mut series = serializer.serialize_struct("ExemplarsOf", 2)?;
         series.serialize_field("seriesLabels", &Metric(labels))?;
-        series.serialize_field("exemplars", &Vec::from_iter(of_spans.chain(of_samples)))?;
+        series.serialize_field("exemplars", &Vec::from_iter(of_spans.chain(sample_exemplars)))?;
         series.end()
     }
 }

@@ -306,7 +306,7 @@ impl Compiler {
                     tasks.extend([Op::Map(function), Op::VectorOf, Op::Time].map(Task::Emit));
                     return Ok(());
                 }
-                _ => Op::OfHistograms(
+                _ => Op::HistogramFunctions(
                     NativeFunction::named(name)
                         .ok_or_else(|| unsupported(&format!("function {name}")))?,
                 ),

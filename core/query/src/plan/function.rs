@@ -31,7 +31,7 @@ pub(crate) enum RangeFunction {
     Timestamp,
 }
 
-const OF_RANGES: [(&str, RangeFunction); 21] = [
+const RANGE_FUNCTIONS: [(&str, RangeFunction); 21] = [
     ("rate", RangeFunction::Rate),
     ("increase", RangeFunction::Increase),
     ("delta", RangeFunction::Delta),
@@ -57,23 +57,23 @@ const OF_RANGES: [(&str, RangeFunction); 21] = [
 
 impl RangeFunction {
     pub(crate) fn named(name: &str) -> Option<Self> {
-        OF_RANGES.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
+        RANGE_FUNCTIONS.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
 
     pub(crate) fn name(self) -> &'static str {
-        let known = OF_RANGES.iter().find(|(_, function)| *function == self);
+        let known = RANGE_FUNCTIONS.iter().find(|(_, function)| *function == self);
         known.map_or("timestamp", |(name, _)| *name)
     }
 
     /// Whether the function expects a counter, for which a lower value than the one before means a
     /// reset.
-    pub(crate) fn of_counter(self) -> bool {
+    pub(crate) fn expects_counter(self) -> bool {
         matches!(self, RangeFunction::Rate | RangeFunction::Increase)
     }
 
     /// Whether the change over the range is extrapolated to its ends.
     pub(crate) fn is_extrapolated(self) -> bool {
-        self.of_counter() || self == RangeFunction::Delta
+        self.expects_counter() || self == RangeFunction::Delta
     }
 
     /// Whether the result is per second.
@@ -102,7 +102,7 @@ pub(crate) enum NativeFunction {
     StandardDeviation,
 }
 
-const OF_HISTOGRAMS: [(&str, NativeFunction); 5] = [
+const NATIVE_FUNCTIONS: [(&str, NativeFunction); 5] = [
     ("histogram_count", NativeFunction::Count),
     ("histogram_sum", NativeFunction::Sum),
     ("histogram_avg", NativeFunction::Average),
@@ -112,7 +112,7 @@ const OF_HISTOGRAMS: [(&str, NativeFunction); 5] = [
 
 impl NativeFunction {
     pub(crate) fn named(name: &str) -> Option<Self> {
-        OF_HISTOGRAMS.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
+        NATIVE_FUNCTIONS.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
 }
 
@@ -165,8 +165,8 @@ const FUNCTIONS: [(&str, Compute); 32] = [
     ("atanh", f64::atanh),
     ("deg", f64::to_degrees),
     ("rad", f64::to_radians),
-    ("minute", |seconds| of_day(seconds, 60, 60)),
-    ("hour", |seconds| of_day(seconds, 3600, 24)),
+    ("minute", |seconds| clock_field(seconds, 60, 60)),
+    ("hour", |seconds| clock_field(seconds, 3600, 24)),
     ("day_of_week", |seconds| date(seconds).weekday().number_days_from_sunday().into()),
     ("day_of_month", |seconds| date(seconds).day().into()),
     ("day_of_year", |seconds| date(seconds).ordinal().into()),
@@ -183,7 +183,7 @@ const FUNCTIONS: [(&str, Compute); 32] = [
     ("one", |_| 1.0),
 ];
 
-fn of_day(seconds: f64, unit: i64, units: i64) -> f64 {
+fn clock_field(seconds: f64, unit: i64, units: i64) -> f64 {
     (seconds as i64).div_euclid(unit).rem_euclid(units) as f64
 }
 
@@ -204,9 +204,10 @@ const OTHERS: &str = "time pi vector scalar histogram_quantile histogram_fractio
 /// The names of all functions and aggregations that the engine has, in alphabetical order.
 pub fn function_names() -> Vec<&'static str> {
     let of_values = FUNCTIONS.iter().map(|(name, _)| *name).filter(|name| *name != "one");
-    let mut names =
-        Vec::from_iter(of_values.chain(OF_RANGES.map(|(name, _)| name)).chain(OTHERS.split(' ')));
-    names.extend(OF_HISTOGRAMS.map(|(name, _)| name));
+    let mut names = Vec::from_iter(
+        of_values.chain(RANGE_FUNCTIONS.map(|(name, _)| name)).chain(OTHERS.split(' ')),
+    );
+    names.extend(NATIVE_FUNCTIONS.map(|(name, _)| name));
     names.sort_unstable();
     names
 }

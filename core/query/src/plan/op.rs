@@ -62,7 +62,7 @@ pub(crate) enum Op {
     /// Removes the native histograms of a vector.
     OnlyFloats,
     /// Applies a function to each native histogram of a vector.
-    OfHistograms(NativeFunction),
+    HistogramFunctions(NativeFunction),
     /// Turns a vector with one series into a scalar.
     ScalarOf,
     /// Pushes 1 with these labels where a vector has no value.

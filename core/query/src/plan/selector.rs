@@ -185,7 +185,7 @@ pub(crate) struct Plan {
 impl Plan {
     /// The plan that applies a function to the samples of its only selector. Without a function, it
     /// takes the latest sample in each range.
-    pub(crate) fn of_function(
+    pub(crate) fn for_function(
         function: Option<RangeFunction>,
         range_ms: TimeMs,
         offset: TimeMs,

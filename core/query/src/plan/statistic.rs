@@ -42,7 +42,7 @@ impl<'a> StatisticCall<'a> {
         };
         let Expr::Call(call) = rates else { return None };
         let function =
-            RangeFunction::named(call.func.name).filter(|function| function.of_counter())?;
+            RangeFunction::named(call.func.name).filter(|function| function.expects_counter())?;
         let Expr::MatrixSelector(buckets) = without_parens(call.args.args.first()?) else {
             return None;
         };

@@ -117,7 +117,7 @@ impl Collector {
 
 impl RunningRead {
     pub(super) fn add_other_core(&mut self, core: u64, read: &proto::ReadReport) {
-        self.report.counts = self.report.counts.plus(Counts::of_message(read));
+        self.report.counts = self.report.counts.plus(Counts::from_message(read));
         let core = format!("{core:016x}");
         let cores = &mut self.report.other_cores;
         let index = cores.iter().position(|known| known.core == core).unwrap_or(cores.len());
@@ -131,7 +131,7 @@ impl RunningRead {
     }
 
     fn report(&self, now: Instant) -> ReadReport {
-        let own = Counts::of_store(self.counters.get(), self.label_sets);
+        let own = Counts::from_store(self.counters.get(), self.label_sets);
         ReadReport {
             seconds: seconds(now - self.began),
             phases: self.phases.until(now),

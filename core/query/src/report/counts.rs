@@ -45,7 +45,7 @@ impl Counts {
         }
     }
 
-    pub(super) fn of_store(read: ReadCounts, label_sets: u64) -> Counts {
+    pub(super) fn from_store(read: ReadCounts, label_sets: u64) -> Counts {
         Counts {
             label_sets,
             rows: read.rows,
@@ -60,7 +60,7 @@ impl Counts {
         }
     }
 
-    pub(super) fn of_message(read: &proto::ReadReport) -> Counts {
+    pub(super) fn from_message(read: &proto::ReadReport) -> Counts {
         Counts {
             label_sets: read.label_sets,
             rows: read.rows,

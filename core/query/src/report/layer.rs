@@ -40,7 +40,7 @@ struct Collecting;
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Collecting {
     fn on_new_span(&self, fields: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
         let Some(span) = context.span(id) else { return };
-        let Some(phase) = Phase::of_span(span.name()) else { return };
+        let Some(phase) = Phase::from_span_name(span.name()) else { return };
         let Some(Owner { collector, mut read }) = Owner::of(&span) else { return };
         let mut query = collector.lock();
         let now = Instant::now();
@@ -73,7 +73,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Collecting {
     fn on_close(&self, id: Id, context: Context<'_, S>) {
         let Some(span) = context.span(&id) else { return };
         let Some(owner) = span.extensions_mut().remove::<Owner>() else { return };
-        let Some(phase) = Phase::of_span(span.name()) else { return };
+        let Some(phase) = Phase::from_span_name(span.name()) else { return };
         let mut query = owner.collector.lock();
         let now = Instant::now();
         if let (Phase::Select, Some(read)) = (phase, owner.read) {

@@ -32,7 +32,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    pub(super) fn of_span(name: &str) -> Option<Phase> {
+    pub(super) fn from_span_name(name: &str) -> Option<Phase> {
         Some(match name {
             "wait_for_slot" => Phase::WaitForSlot,
             "wait_for_memory" => Phase::WaitForMemory,

@@ -141,5 +141,5 @@ fn series_of(group: &Group, exemplars: &Exemplars, naming: &Naming) -> Option<Se
         labels.set(PEER, address);
     }
     labels.set(&naming.service, &group.service);
-    Some(SeriesExemplars { labels, exemplars, unit_ns: 1, of_samples: Vec::new() })
+    Some(SeriesExemplars { labels, exemplars, unit_ns: 1, sample_exemplars: Vec::new() })
 }

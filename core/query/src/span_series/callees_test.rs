@@ -40,7 +40,7 @@ impl Calls {
             let id = group.id(&tenant);
             let owner = group.aggregate().map_or(id, |aggregate| aggregate.id(&tenant));
             let exemplars = self.exemplars.entry(tenant.clone()).or_default();
-            exemplars.entry(owner).or_default().add(Exemplar::of_call(ids, end_ms - 1));
+            exemplars.entry(owner).or_default().add(Exemplar::for_call(ids, end_ms - 1));
             let has_histogram = group.family.has_histogram();
             let groups = &mut self.deltas.tenant(&tenant).layout(layout.id(), &layout).groups;
             let content =

@@ -56,9 +56,11 @@ impl CounterColumns<'_> {
         );
         for (index, &time) in times.iter().enumerate() {
             let mut has_changed = index == 0;
-            for ((of_layout, running), added) in layouts.iter().zip(&mut running).zip(&mut added) {
+            for ((layout_history, running), added) in
+                layouts.iter().zip(&mut running).zip(&mut added)
+            {
                 for (windows, added) in
-                    [&of_layout.windows, &of_layout.hidden].into_iter().zip(added)
+                    [&layout_history.windows, &layout_history.hidden].into_iter().zip(added)
                 {
                     let until = windows.until(time);
                     windows.add_to(*added..until, running);
@@ -102,5 +104,8 @@ fn histogram(running: &[CounterSum]) -> NativeHistogram {
     let count =
         |bucket| calls(running.iter().filter_map(|totals| totals.buckets.get(bucket)).sum());
     let microseconds = calls(running.iter().map(|totals| totals.sum).fold(0, u128::wrapping_add));
-    NativeHistogram::of_grid((0..buckets).map(|bucket| (bucket, count(bucket))), microseconds / 1e6)
+    NativeHistogram::from_grid(
+        (0..buckets).map(|bucket| (bucket, count(bucket))),
+        microseconds / 1e6,
+    )
 }

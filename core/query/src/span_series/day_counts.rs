@@ -25,8 +25,8 @@ impl SpanSeries {
         counts: &mut TenantCounts,
     ) -> Result<(), SourceError> {
         let visit = &mut |encoded: &[u8]| {
-            if Family::of_encoded(encoded).is_some_and(|family| !family.is_volatile()) {
-                let (_, LabelSet { service, labels, one, .. }) = LabelSet::of_group(encoded, "")?;
+            if Family::from_encoded(encoded).is_some_and(|family| !family.is_volatile()) {
+                let (_, LabelSet { service, labels, one, .. }) = LabelSet::from_group(encoded, "")?;
                 counts.add_one(CountRow::Total, &one, &[]);
                 counts.add_one(CountRow::Service(service), &one, &labels);
             }
@@ -49,7 +49,7 @@ impl SpanSeries {
         let bounds = bounds.unwrap_or_else(|| present_bounds(used_bounds(view, tenant))).len();
         let mut groups = TenantCounts::default();
         let visit = &mut |encoded: &[u8]| {
-            let (family, mut set) = LabelSet::of_group(encoded, &naming.service)?;
+            let (family, mut set) = LabelSet::from_group(encoded, &naming.service)?;
             let more_buckets = if family.has_histogram() { bounds } else { 0 };
             set.one.series = (family.metrics().len().max(1) + more_buckets) as u64;
             let first = family.metrics().first().map(|first| naming.metric(&family, *first));
@@ -59,7 +59,7 @@ impl SpanSeries {
         view.visit_groups_of_day(tenant, day_ms, visit).await.map_err(store_error)?;
         let mut series = TenantCounts::default();
         let visit = &mut |encoded: &[u8]| {
-            LabelSet::of_series(encoded, &naming.service).map(|set| set.add_to(&mut series, None))
+            LabelSet::from_series(encoded, &naming.service).map(|set| set.add_to(&mut series, None))
         };
         view.visit_series_of_day(tenant, day_ms, visit).await.map_err(store_error)?;
 
@@ -94,7 +94,7 @@ impl<'a> LabelSet<'a> {
         LabelSet { service: "", metric: "", labels: Vec::with_capacity(16), one }
     }
 
-    fn of_group(encoded: &'a [u8], service_label: &str) -> Result<(Family, Self), DecodeError> {
+    fn from_group(encoded: &'a [u8], service_label: &str) -> Result<(Family, Self), DecodeError> {
         let mut set = LabelSet::new();
         let family = Group::read_fields(encoded, |field, value| match field {
             Field::Service => set.service = value,
@@ -106,7 +106,7 @@ impl<'a> LabelSet<'a> {
         Ok((family, set))
     }
 
-    fn of_series(encoded: &'a [u8], service_label: &str) -> Result<Self, DecodeError> {
+    fn from_series(encoded: &'a [u8], service_label: &str) -> Result<Self, DecodeError> {
         let mut set = LabelSet::new();
         set.one.stored_series = 1;
         Labels::read(&mut Reader::new(encoded), |name, value| {

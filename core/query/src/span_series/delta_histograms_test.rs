@@ -30,7 +30,7 @@ pub(super) fn export(pod: &str, end_ms: i64, sent: &NativeHistogram) -> DeltaSet
         let mut delta = Delta { count: SPAN_WEIGHT, spans: 1, ..Delta::default() };
         match part {
             HistogramPart::Total(total) => {
-                delta.sum = Amount::of_float(total).expect("valid").0 * u128::from(SPAN_WEIGHT);
+                delta.sum = Amount::from_float(total).expect("valid").0 * u128::from(SPAN_WEIGHT);
             }
             HistogramPart::Page(buckets) => {
                 delta.buckets.extend(buckets.iter().map(|(index, count)| {

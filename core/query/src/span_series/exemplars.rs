@@ -115,16 +115,16 @@ async fn add_stored(
         {
             is_thinned |= points.len() > share;
             let chosen = points.iter().step_by(points.len().div_ceil(share).max(1));
-            let of_samples = Vec::from_iter(
+            let sample_exemplars = Vec::from_iter(
                 chosen.filter_map(|(time_ms, value)| Some((*time_ms, value.exemplar()?))),
             );
-            if !of_samples.is_empty() {
+            if !sample_exemplars.is_empty() {
                 labels.remove(label);
                 answer.series.push(SeriesExemplars {
                     labels,
                     exemplars: Vec::new(),
                     unit_ns: 1,
-                    of_samples,
+                    sample_exemplars,
                 });
             }
         }
@@ -173,7 +173,7 @@ fn add_series(
                 } else {
                     reading.naming.unit_ns
                 },
-                of_samples: Vec::new(),
+                sample_exemplars: Vec::new(),
             });
         }
     }

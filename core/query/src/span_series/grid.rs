@@ -21,10 +21,10 @@ impl Grid {
     pub(super) fn times(&self, history: &GroupHistory) -> Vec<TimeMs> {
         let mut stretches = Stretches::new(self.idle, self.complete_to, self.cutoffs);
         stretches.begin(&history.deleted);
-        for of_layout in history.layouts.values() {
-            let windows = of_layout.windows.ends().iter().zip(of_layout.windows.counts());
+        for layout_history in history.layouts.values() {
+            let windows = layout_history.windows.ends().iter().zip(layout_history.windows.counts());
             for (end, _) in windows.filter(|(_, units)| **units > 0) {
-                stretches.add(of_layout.layout.window_ms().into(), end.0, end.0);
+                stretches.add(layout_history.layout.window_ms().into(), end.0, end.0);
             }
         }
         let mut found = Vec::new();
@@ -58,13 +58,13 @@ mod tests {
         delta.observe(&layout, 1);
         let windows = ends.iter().map(|end| (WindowEnd(*end), delta.clone())).collect();
         let id = layout.id();
-        let of_layout = LayoutHistory {
+        let layout_history = LayoutHistory {
             layout: Arc::new(layout),
             opening: CounterSum::default(),
             windows,
             hidden: DeltaColumns::default(),
         };
-        GroupHistory { layouts: [(id, of_layout)].into(), ..GroupHistory::default() }
+        GroupHistory { layouts: [(id, layout_history)].into(), ..GroupHistory::default() }
     }
 
     const ALL: RetentionCutoffs = RetentionCutoffs {

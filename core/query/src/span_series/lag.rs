@@ -31,7 +31,7 @@ impl AwaitedData {
     /// Returns the time up to which a shard has this data, with only the watermarks that lag. So
     /// what a core sends about a shard does not grow with the number of edges.
     pub(super) fn relevant(&self, shard: &Completeness) -> Completeness {
-        let complete_to_ms = shard.of_awaited(|edge| self.includes(edge));
+        let complete_to_ms = shard.for_awaited_edges(|edge| self.includes(edge));
         let live = shard.live.iter().filter(|watermark| self.is_behind(watermark));
         Completeness { complete_to_ms, live: live.copied().collect() }
     }

@@ -222,7 +222,7 @@ impl SpanSeries {
     /// Reads the selected series of stored samples.
     async fn read_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         let shards = self.open_shards(selection).await?;
-        let reading = Reading::of_stored(&self.options.naming);
+        let reading = Reading::for_stored_series(&self.options.naming);
         let request = ReadRequest { selection: selection.clone(), reading };
         let (own, others) = try_join(
             self.read_views(&shards.views, &request),
@@ -275,7 +275,7 @@ impl SpanSeries {
 #[async_trait]
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let span = select_span::of_matchers("", &selection.matchers);
+        let span = select_span::for_matchers("", &selection.matchers);
         with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).instrument(span).await
     }
 
@@ -286,7 +286,7 @@ impl SeriesSource for SpanSeries {
         if self.names_span_metric(&request.matchers) || self.selects_episodes(&request.matchers) {
             return Ok(None);
         }
-        let span = select_span::of_samples(request);
+        let span = select_span::for_samples(request);
         let read = |source: Self| async move { source.read_sample_aggregates(request).await };
         self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
             .instrument(span)
@@ -298,7 +298,7 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let span = select_span::of_matchers("stored samples of ", &selection.matchers);
+        let span = select_span::for_matchers("stored samples of ", &selection.matchers);
         with_retries(|| Box::pin(self.read_stored(selection))).instrument(span).await
     }
 
@@ -322,7 +322,7 @@ impl SeriesSource for SpanSeries {
         request: &AggregateRequest,
         stored: &[&Labels],
     ) -> Result<AggregatedSeries, SourceError> {
-        let span = select_span::of_request("", request);
+        let span = select_span::for_aggregate("", request);
         with_retries(|| Box::pin(self.read_beside_stored(request, stored))).instrument(span).await
     }
 
@@ -353,17 +353,17 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
-        let span = select_span::of_matchers("labels of ", &request.selection.matchers);
+        let span = select_span::for_matchers("labels of ", &request.selection.matchers);
         with_retries(|| Box::pin(self.list_with_service_graph(request))).instrument(span).await
     }
 
     async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        let span = select_span::of_matchers("exemplars of ", &selection.matchers);
+        let span = select_span::for_matchers("exemplars of ", &selection.matchers);
         with_retries(|| Box::pin(self.read_exemplars(selection))).instrument(span).await
     }
 
     async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        let span = select_span::of_matchers("exemplars of calls ", &selection.matchers);
+        let span = select_span::for_matchers("exemplars of calls ", &selection.matchers);
         with_retries(|| Box::pin(self.read_call_exemplars(selection))).instrument(span).await
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct ReadRequest {
 
 impl Reading {
     /// For a request that leaves out the series that are made from deltas.
-    pub(super) fn of_stored(naming: &Naming) -> Self {
+    pub(super) fn for_stored_series(naming: &Naming) -> Self {
         let naming = naming.clone();
         Reading {
             naming,

@@ -13,12 +13,12 @@ use crate::source::{
 };
 
 /// The span of a read of `what`, such as "labels of ", of the series that match.
-pub(super) fn of_matchers(what: &str, matchers: &[Matcher]) -> Span {
+pub(super) fn for_matchers(what: &str, matchers: &[Matcher]) -> Span {
     debug_span!(target: TARGET, "select", selector = %format_args!("{what}{}", Selector(matchers)))
 }
 
 /// The same for the series that a request computes.
-pub(super) fn of_request(what: &str, request: &AggregateRequest) -> Span {
+pub(super) fn for_aggregate(what: &str, request: &AggregateRequest) -> Span {
     let AggregateRequest { matchers, offset, function, aggregation, .. } = request;
     let range_ms = function.range_ms();
     let function = match function {
@@ -31,7 +31,7 @@ pub(super) fn of_request(what: &str, request: &AggregateRequest) -> Span {
 }
 
 /// The same for a request that is computed from stored samples.
-pub(super) fn of_samples(request: &SamplesRequest) -> Span {
+pub(super) fn for_samples(request: &SamplesRequest) -> Span {
     let SamplesRequest { offset, function, range_ms, .. } = *request;
     let SamplesRequest { matchers, aggregation, .. } = request;
     let request = Request { matchers, offset, function, range_ms, aggregation };

@@ -26,8 +26,8 @@ struct ServiceGraph {
     /// A source whose durations are in seconds.
     source: SpanSeries,
     /// The matchers for the dependencies, and those for the labels that are added.
-    of_dependencies: Vec<Matcher>,
-    of_added: Vec<Matcher>,
+    dependency_matchers: Vec<Matcher>,
+    added_matchers: Vec<Matcher>,
     callees: Callees,
 }
 
@@ -43,7 +43,8 @@ impl SpanSeries {
     ) -> Result<SeriesSet, SourceError> {
         let mut answer = self.read(selection).await?;
         let Some(graph) = ServiceGraph::of(self, selection).await? else { return Ok(answer) };
-        let selection = Selection { matchers: graph.of_dependencies.clone(), ..selection.clone() };
+        let selection =
+            Selection { matchers: graph.dependency_matchers.clone(), ..selection.clone() };
         let found = graph.source.read(&selection).await?;
         for mut series in found.series {
             if let Some(labels) = graph.relabel(&series.labels) {
@@ -75,7 +76,7 @@ impl SpanSeries {
             subject,
             limit: usize::MAX,
         };
-        let mut matchers = graph.of_dependencies.clone();
+        let mut matchers = graph.dependency_matchers.clone();
         let mut bounds = vec![String::new()];
         if matches!(requested(&request.selection.matchers), Some((_, Metric::Buckets, _))) {
             let of_bounds = listing_of(matchers.clone(), ListingSubject::Values(LE.into()));
@@ -112,10 +113,10 @@ impl SpanSeries {
         let aggregation = request.aggregation.as_ref().zip(kept).map(|(aggregation, kept)| {
             Aggregation { op: aggregation.op, grouping: graph.grouping_for(kept) }
         });
-        let matchers = graph.of_dependencies.clone();
-        let of_dependencies = AggregateRequest { matchers, aggregation, ..request.clone() };
-        let mut reader = SumsReader::open(&graph.source, &of_dependencies).await?;
-        let found = reader.floats(of_dependencies, Target::Named).await?;
+        let matchers = graph.dependency_matchers.clone();
+        let dependencies = AggregateRequest { matchers, aggregation, ..request.clone() };
+        let mut reader = SumsReader::open(&graph.source, &dependencies).await?;
+        let found = reader.floats(dependencies, Target::Named).await?;
         let (mut warnings, infos) = reader.into_notes();
         warnings.extend_from_slice(&graph.callees.warnings);
         let steps = request.steps.count();
@@ -154,7 +155,7 @@ impl ServiceGraph {
         let mut in_seconds = source.clone();
         in_seconds.options.naming.unit_ns = 1_000_000_000;
         let naming = &in_seconds.options.naming;
-        let (of_added, mut matchers): (Vec<_>, Vec<_>) =
+        let (added_matchers, mut matchers): (Vec<_>, Vec<_>) =
             selection.matchers.iter().cloned().partition(|matcher| ADDED.contains(&matcher.name()));
         let equal = |name: &str, value: &str| Matcher::new(name, MatchOp::Equal, value).ok();
         matchers.extend(equal(METRIC_NAME, &naming.metric(&Family::Dependencies, metric)));
@@ -169,8 +170,8 @@ impl ServiceGraph {
         Ok(Some(ServiceGraph {
             name,
             source: in_seconds,
-            of_dependencies: matchers,
-            of_added,
+            dependency_matchers: matchers,
+            added_matchers,
             callees,
         }))
     }
@@ -187,7 +188,7 @@ impl ServiceGraph {
         let mut labels = labels.clone();
         let values = [&*self.name, &client.name, &server.name, connection_type];
         ADDED.into_iter().zip(values).for_each(|(label, value)| labels.set(label, value));
-        Matcher::all_match(&self.of_added, &labels).then_some(labels)
+        Matcher::all_match(&self.added_matchers, &labels).then_some(labels)
     }
 
     /// The labels by which the dependencies are summed, so that the sums can be relabelled and then

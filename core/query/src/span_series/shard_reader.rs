@@ -205,7 +205,7 @@ impl ShardReader<'_> {
             if points.is_empty() {
                 continue;
             }
-            let series = Series::of_points(labels.clone(), &points, &self.options.memory)?;
+            let series = Series::from_points(labels.clone(), &points, &self.options.memory)?;
             self.count(series.size() + labels.bytes() / POINT_BYTES)?;
             answer.push(series);
         }

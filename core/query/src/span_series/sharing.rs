@@ -55,7 +55,7 @@ impl SpanSeries {
         read: impl Fn(SpanSeries) -> F,
     ) -> Result<T, SourceError> {
         self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(select_span::of_request(part, request))
+            .instrument(select_span::for_aggregate(part, request))
             .await
     }
 

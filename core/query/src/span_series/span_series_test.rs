@@ -64,8 +64,8 @@ impl World {
             delta.observe(layout, ms * 1_000_000);
         }
         let mut content = DeltaSet::default();
-        let of_layout = content.tenant(&tenant).layout(layout.id(), layout);
-        of_layout.groups.insert(group.id(&tenant), GroupContent { group, windows });
+        let layout_content = content.tenant(&tenant).layout(layout.id(), layout);
+        layout_content.groups.insert(group.id(&tenant), GroupContent { group, windows });
         content
     }
 

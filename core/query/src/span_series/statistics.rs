@@ -56,10 +56,10 @@ pub(super) async fn statistics_in(
     tenant: &Tenant,
     max_values: u32,
 ) -> Result<Vec<ShardStatistics>, SourceError> {
-    try_join_all(views.iter().map(|view| of_shard(view, tenant, max_values))).await
+    try_join_all(views.iter().map(|view| shard_statistics(view, tenant, max_values))).await
 }
 
-async fn of_shard(
+async fn shard_statistics(
     view: &View,
     requested: &Tenant,
     max_values: u32,

@@ -158,7 +158,7 @@ impl Script {
         let source = MemorySource::default();
         for (labels, samples) in &self.series {
             let points = Vec::from_iter(samples.clone());
-            let series = Series::of_points(labels.clone(), &points, &MemoryCheck::default());
+            let series = Series::from_points(labels.clone(), &points, &MemoryCheck::default());
             source.add_series(series.expect("memory is never short"));
         }
         if kind == "range" {

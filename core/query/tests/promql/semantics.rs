@@ -414,7 +414,7 @@ async fn a_repeated_histogram_counts_once_unless_each_repetition_is_returned() {
     let value = SampleValue::from(&histogram);
     let points = Vec::from_iter((1..=1000).map(|second| (second * SECOND, value.clone())));
     let source = MemorySource::default();
-    source.add_series(Series::of_points(labels("h"), &points, &MemoryCheck::default()).unwrap());
+    source.add_series(Series::from_points(labels("h"), &points, &MemoryCheck::default()).unwrap());
     let engine = Engine::new(Options { max_samples: 10_000, ..Options::default() });
     let tenant = Tenant::default();
     let params = Params::default();

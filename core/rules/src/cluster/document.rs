@@ -56,7 +56,7 @@ impl Kind {
     }
 
     /// The documents of this kind that one tenant has.
-    pub(crate) fn of_tenant<'a>(
+    pub(crate) fn for_tenant<'a>(
         self,
         documents: &'a Documents,
         tenant: &Tenant,

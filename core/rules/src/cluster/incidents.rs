@@ -17,7 +17,7 @@ impl Rules {
     /// The records of a tenant, withdrawn ones included. One that cannot be read is left out.
     pub fn incidents(&self, tenant: &Tenant) -> Vec<Record> {
         let book = self.cluster.rule_states();
-        let records = Kind::Incident.of_tenant(&book.states, tenant);
+        let records = Kind::Incident.for_tenant(&book.states, tenant);
         records.filter_map(|record| unpack(record).ok()).collect()
     }
 

@@ -317,7 +317,7 @@ impl Rules {
         let [from, to] = [from_ms, to_ms].map(tributary_model::rfc3339::format);
         let RuleFilter { file, group, rule } = &filter;
         let details = format!("from {from} to {to}: file {file:?}, group {group:?}, rule {rule:?}");
-        let event = AuditEvent::new("rules.backfill", details).of_tenant(tenant);
+        let event = AuditEvent::new("rules.backfill", details).with_tenant(tenant);
         let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
         let states = [(backfill_key(tenant, &backfill), Some(pack(&backfill)))].into();
         let order = RuleChange::PutStates { evaluator: None, states };

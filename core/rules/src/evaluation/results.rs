@@ -172,7 +172,7 @@ impl WithResults<'_> {
         });
         for (labels, points) in new {
             let points = Vec::from_iter(points);
-            set.series.push(Series::of_points(labels.clone(), &points, self.memory)?);
+            set.series.push(Series::from_points(labels.clone(), &points, self.memory)?);
         }
         Ok(set)
     }

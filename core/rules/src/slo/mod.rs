@@ -27,15 +27,15 @@ const USUAL_WITHIN_MS: i64 = 1000;
 /// The objectives of a tenant's services.
 #[derive(Clone, Debug, Default)]
 pub struct Objectives {
-    usual: OfService,
-    services: BTreeMap<String, OfService>,
+    usual: ServiceTargets,
+    services: BTreeMap<String, ServiceTargets>,
     thresholds: Thresholds,
     notify_incidents: bool,
 }
 
 /// Targets are percentages. `None` switches an objective off.
 #[derive(Clone, Copy, Debug)]
-struct OfService {
+struct ServiceTargets {
     availability: Option<f64>,
     latency: Option<f64>,
     within_ms: Option<i64>,
@@ -70,7 +70,7 @@ pub enum InvalidObjectives {
     #[error("it cannot have {0}")]
     OnlyForAll(&'static str),
     #[error("the service {name}: {mistake}")]
-    OfService { name: String, mistake: Box<InvalidObjectives> },
+    InService { name: String, mistake: Box<InvalidObjectives> },
 }
 
 #[derive(Default, Deserialize)]
@@ -85,9 +85,9 @@ struct Fields {
     services: BTreeMap<String, Fields>,
 }
 
-impl Default for OfService {
+impl Default for ServiceTargets {
     fn default() -> Self {
-        OfService {
+        ServiceTargets {
             availability: Some(99.9),
             latency: Some(99.0),
             within_ms: None,
@@ -100,7 +100,7 @@ impl Default for OfService {
 impl Objectives {
     pub fn parse(text: &str) -> Result<Self, InvalidObjectives> {
         let fields = read_yaml::<Option<Fields>>(text)?.unwrap_or_default();
-        let usual = OfService::default().with(&fields)?;
+        let usual = ServiceTargets::default().with(&fields)?;
         let service = |(name, fields): (&String, &Fields)| {
             let own = if !fields.services.is_empty() {
                 Err(InvalidObjectives::OnlyForAll("services"))
@@ -112,7 +112,7 @@ impl Objectives {
             let name = name.clone();
             match own {
                 Ok(own) => Ok((name, own)),
-                Err(mistake) => Err(InvalidObjectives::OfService { name, mistake: mistake.into() }),
+                Err(mistake) => Err(InvalidObjectives::InService { name, mistake: mistake.into() }),
             }
         };
         Ok(Objectives {
@@ -137,7 +137,7 @@ impl Objectives {
     }
 }
 
-impl OfService {
+impl ServiceTargets {
     fn with(self, fields: &Fields) -> Result<Self, InvalidObjectives> {
         let target = |field: &'static str, text: &Option<String>, usual| match text.as_deref() {
             None => Ok(usual),
@@ -159,7 +159,7 @@ impl OfService {
         if silent_for_ms.is_some_and(|ms| !(60_000..=DAY_MS / 2).contains(&ms)) {
             return Err(InvalidObjectives::SilentForOutOfRange);
         }
-        Ok(OfService {
+        Ok(ServiceTargets {
             availability: target("availability", &fields.availability, self.availability)?,
             latency: target("latency", &fields.latency, self.latency)?,
             within_ms: duration("within", &fields.within, self.within_ms)?,

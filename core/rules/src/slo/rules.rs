@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use tributary_model::{Family, Metric, NESTED, Naming};
 
-use super::{FAILED, Objective, Objectives, OfService, nanoseconds};
+use super::{FAILED, Objective, Objectives, ServiceTargets, nanoseconds};
 use crate::duration::format_duration;
 
 /// The rule group of the alerts that send no notifications.
@@ -73,7 +73,7 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
 fn classes<T: Copy + PartialEq>(
     objectives: &Objectives,
     naming: &Naming,
-    of: impl Fn(&OfService) -> Vec<T>,
+    of: impl Fn(&ServiceTargets) -> Vec<T>,
 ) -> Vec<Class<T>> {
     let named = Vec::from_iter(objectives.services.iter().map(|(service, own)| (service, of(own))));
     let usual = of(&objectives.usual);

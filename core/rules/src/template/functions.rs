@@ -60,19 +60,19 @@ const FUNCTIONS: &[(&str, Function)] = &[
         let (sign, input) = input.strip_prefix('-').map_or((1.0, input), |rest| (-1.0, rest));
         Ok(Value::Float(sign * parse_duration(input).map_err(fail)? as f64 / 1000.0))
     }),
-    ("safeHtml", |arguments| of_text("safeHtml", arguments, str::to_owned)),
-    ("title", |arguments| of_text("title", arguments, title)),
-    ("toUpper", |arguments| of_text("toUpper", arguments, str::to_uppercase)),
-    ("toLower", |arguments| of_text("toLower", arguments, str::to_lowercase)),
-    ("graphLink", |arguments| of_text("graphLink", arguments, |query| query_link(query, false))),
-    ("tableLink", |arguments| of_text("tableLink", arguments, |query| query_link(query, true))),
+    ("safeHtml", |arguments| map_text("safeHtml", arguments, str::to_owned)),
+    ("title", |arguments| map_text("title", arguments, title)),
+    ("toUpper", |arguments| map_text("toUpper", arguments, str::to_uppercase)),
+    ("toLower", |arguments| map_text("toLower", arguments, str::to_lowercase)),
+    ("graphLink", |arguments| map_text("graphLink", arguments, |query| query_link(query, false))),
+    ("tableLink", |arguments| map_text("tableLink", arguments, |query| query_link(query, true))),
     ("urlQueryEscape", |arguments| {
-        of_text("urlQueryEscape", arguments, |input| gotmpl::url_encode(input).to_string())
+        map_text("urlQueryEscape", arguments, |input| gotmpl::url_encode(input).to_string())
     }),
     ("stripPort", |arguments| {
-        of_text("stripPort", arguments, |address| host_and_port(address).0.into())
+        map_text("stripPort", arguments, |address| host_and_port(address).0.into())
     }),
-    ("stripDomain", |arguments| of_text("stripDomain", arguments, strip_domain)),
+    ("stripDomain", |arguments| map_text("stripDomain", arguments, strip_domain)),
     ("humanize", |arguments| Ok(text(humanize::metric(number("humanize", arguments)?)))),
     ("humanize1024", |arguments| Ok(text(humanize::binary(number("humanize1024", arguments)?)))),
     ("humanizeDuration", |arguments| {
@@ -111,7 +111,7 @@ pub(super) fn texts<'a, const N: usize>(
     texts.ok_or_else(|| fail(format!("{name} needs {N} arguments that are text")))
 }
 
-fn of_text(name: &str, arguments: &[Value], convert: impl Fn(&str) -> String) -> Result<Value> {
+fn map_text(name: &str, arguments: &[Value], convert: impl Fn(&str) -> String) -> Result<Value> {
     texts(name, arguments).map(|[input]| text(convert(input)))
 }
 

@@ -107,10 +107,10 @@ impl Scheduler {
         need: Need,
     ) -> Grant {
         let (answer, answered) = oneshot::channel();
-        self.change(tenant, |of_tenant, _, virtual_bytes| {
-            of_tenant.is_shared = is_shared && self.destination.tenants.len() != 1;
-            of_tenant.sent_bytes = of_tenant.sent_bytes.max(virtual_bytes);
-            of_tenant.waiting.push_back(Waiter { need, answer });
+        self.change(tenant, |tenant_state, _, virtual_bytes| {
+            tenant_state.is_shared = is_shared && self.destination.tenants.len() != 1;
+            tenant_state.sent_bytes = tenant_state.sent_bytes.max(virtual_bytes);
+            tenant_state.waiting.push_back(Waiter { need, answer });
         });
         answered.await.expect(ANSWERED)
     }
@@ -135,22 +135,22 @@ impl Scheduler {
         let round_bytes = messages::max_bytes(&self.destination) as u64;
         let State { used, virtual_bytes, tenants } = &mut *state;
         // A tenant that is ahead of the others is remembered while the destination is busy.
-        tenants.retain(|_, of_tenant| {
-            of_tenant.waiting.retain(|waiter| !waiter.answer.is_closed());
-            of_tenant.is_active() || (used.slots > 0 && of_tenant.sent_bytes > *virtual_bytes)
+        tenants.retain(|_, tenant_state| {
+            tenant_state.waiting.retain(|waiter| !waiter.answer.is_closed());
+            tenant_state.is_active() || (used.slots > 0 && tenant_state.sent_bytes > *virtual_bytes)
         });
         let mut granted = Vec::new();
-        while let Some(((position, held), tenant, of_tenant)) = tenants
+        while let Some(((position, held), tenant, tenant_state)) = tenants
             .iter_mut()
-            .filter_map(|(tenant, of_tenant)| {
-                Some((of_tenant.next_to_serve(*used, limit, round_bytes)?, tenant, of_tenant))
+            .filter_map(|(tenant, tenant_state)| {
+                Some((tenant_state.next_to_serve(*used, limit, round_bytes)?, tenant, tenant_state))
             })
-            .min_by_key(|(_, _, of_tenant)| of_tenant.sent_bytes)
+            .min_by_key(|(_, _, tenant_state)| tenant_state.sent_bytes)
         {
-            let answer = of_tenant.waiting.remove(position).expect("it was just found").answer;
-            of_tenant.held.replace(Resources::default(), held);
+            let answer = tenant_state.waiting.remove(position).expect("it was just found").answer;
+            tenant_state.held.replace(Resources::default(), held);
             used.replace(Resources::default(), held);
-            *virtual_bytes = of_tenant.sent_bytes.max(*virtual_bytes);
+            *virtual_bytes = tenant_state.sent_bytes.max(*virtual_bytes);
             granted.push((answer, Grant { scheduler: self.clone(), tenant: tenant.clone(), held }));
         }
         // The grant of a waiter that has just given up is dropped, which needs the lock.
@@ -188,15 +188,15 @@ impl Grant {
     /// Counts a message against the tenant's share of the destination's throughput.
     pub(super) fn charge(&self, bytes: usize) {
         let mut state = self.scheduler.state.lock();
-        let of_tenant = state.tenants.get_mut(&self.tenant).expect("it holds a slot");
-        of_tenant.sent_bytes += MIN_COST_BYTES.max(bytes as u64);
+        let tenant_state = state.tenants.get_mut(&self.tenant).expect("it holds a slot");
+        tenant_state.sent_bytes += MIN_COST_BYTES.max(bytes as u64);
     }
 
     /// Lets tenants that have sent less go first, and takes a slot again. The memory stays.
     pub(super) async fn pass(&mut self) {
         let (answer, answered) = oneshot::channel();
-        self.scheduler.change(&self.tenant, |of_tenant, _, _| {
-            of_tenant.waiting.push_front(Waiter { need: Need::Nothing, answer });
+        self.scheduler.change(&self.tenant, |tenant_state, _, _| {
+            tenant_state.waiting.push_front(Waiter { need: Need::Nothing, answer });
         });
         self.hold(Resources { slots: 0, ..self.held });
         let mut next = answered.await.expect(ANSWERED);
@@ -205,8 +205,8 @@ impl Grant {
 
     fn hold(&mut self, new: Resources) {
         let old = std::mem::replace(&mut self.held, new);
-        self.scheduler.change(&self.tenant, |of_tenant, used, _| {
-            of_tenant.held.replace(old, new);
+        self.scheduler.change(&self.tenant, |tenant_state, used, _| {
+            tenant_state.held.replace(old, new);
             used.replace(old, new);
         });
     }

@@ -53,7 +53,7 @@ pub(crate) struct ResourceFilter<'a> {
 
 impl Filter {
     /// The conditions of a policy that have regular expressions.
-    pub(crate) fn of_policy(policy: &SamplingPolicy) -> Result<Self, regex::Error> {
+    pub(crate) fn from_policy(policy: &SamplingPolicy) -> Result<Self, regex::Error> {
         let service = policy.service.clone().map(|service| ("service.name".into(), service));
         let attributes = policy.attributes.clone().into_iter().chain(service);
         Ok(Filter {

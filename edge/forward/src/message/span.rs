@@ -68,18 +68,18 @@ impl<'a> Span<'a> {
     }
 }
 
-/// Calls `visit` for each span of a request, with what `of_resource` has returned for its resource.
+/// Calls `visit` for each span of a request, with what `read_resource` has returned for its resource.
 /// It skips the spans that cannot be read, which the edge has rejected.
 pub(crate) fn each_span<R>(
     request: &[u8],
-    of_resource: impl Fn(&[u8]) -> R,
+    read_resource: impl Fn(&[u8]) -> R,
     mut visit: impl FnMut(&R, &Span),
 ) -> Result<(), BrokenWire> {
     each_message(request, 1, |block| {
         let mut resource = None;
         each_message(block, 2, |scope| {
             each_message(scope, 2, |span| {
-                let resource = resource.get_or_insert_with(|| of_resource(value(block, 1)));
+                let resource = resource.get_or_insert_with(|| read_resource(value(block, 1)));
                 Span::read(span).iter().for_each(|span| visit(resource, span));
                 Ok(())
             })

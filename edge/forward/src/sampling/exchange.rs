@@ -65,7 +65,7 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     };
     let answer = sampler.environment.options.relay.share(request).await?;
     sampler.metrics.published_decisions.add(own.len() as u64);
-    sampler.state().rate.of_others = answer.spans_per_second;
+    sampler.state().rate.other_edges = answer.spans_per_second;
     if answer.relay == relay {
         sampler.state().waiting.published = published;
     } else {

@@ -32,7 +32,7 @@ impl Policies {
         for policy in &config.policies {
             let threshold = policy
                 .keep
-                .map_or(Threshold::NEVER, |keep| Threshold::of_probability(keep.probability()));
+                .map_or(Threshold::NEVER, |keep| Threshold::from_probability(keep.probability()));
             if policy.has_conditions() {
                 conditional.push(Policy {
                     threshold,
@@ -40,7 +40,7 @@ impl Policies {
                     slower_than_ns: policy.slower_than.map(Duration::as_ns),
                     // The cores have checked the expressions. If this build disagrees, it had
                     // better keep too much.
-                    filter: Filter::of_policy(policy).unwrap_or_default(),
+                    filter: Filter::from_policy(policy).unwrap_or_default(),
                 });
             } else {
                 baseline = threshold;
@@ -54,7 +54,7 @@ impl Policies {
     /// The threshold of the traces that match no condition, when all edges together receive `rate`
     /// spans per second.
     pub(crate) fn threshold_at(&self, rate: f64) -> Threshold {
-        self.baseline.min(Threshold::of_probability(self.spans_per_second as f64 / rate.max(1.0)))
+        self.baseline.min(Threshold::from_probability(self.spans_per_second as f64 / rate.max(1.0)))
     }
 
     /// The threshold of a budget differs between edges and over time. So it is no baseline: each

@@ -10,7 +10,7 @@ pub(super) struct SpanRate {
     /// The rate of this edge after its last request, and the time of that.
     own: Option<(f64, Instant)>,
     /// The rate of the other edges. It stays as it was while the relay cannot be reached.
-    pub(super) of_others: f64,
+    pub(super) other_edges: f64,
 }
 
 impl SpanRate {
@@ -19,7 +19,7 @@ impl SpanRate {
     }
 
     pub(super) fn total(&self) -> f64 {
-        self.own() + self.of_others
+        self.own() + self.other_edges
     }
 
     /// Adds a request, and returns the rate of all edges in its middle.
@@ -27,6 +27,6 @@ impl SpanRate {
         let before = self.own();
         let step = f64::from(spans) / SMOOTHING_S;
         self.own = Some((before + step, Instant::now()));
-        before + step / 2.0 + self.of_others
+        before + step / 2.0 + self.other_edges
     }
 }

@@ -80,7 +80,7 @@ impl World {
             [(true, &self.sampled), (false, &self.unsampled)].map(|(is_sampled, server)| {
                 Destination {
                     is_sampled,
-                    ..Destination::of_traces(&is_sampled.to_string(), server.clone())
+                    ..Destination::for_traces(&is_sampled.to_string(), server.clone())
                 }
             });
         let options = Options {
@@ -261,7 +261,7 @@ async fn spans_that_wait_still_reach_a_destination_that_is_no_longer_sampled() {
     let world = usual_world();
     let edge = world.start().await;
     edge.send("a", spans(89..91)).await.unwrap();
-    let destination = Destination::of_traces("true", world.sampled.clone());
+    let destination = Destination::for_traces("true", world.sampled.clone());
     edge.forwarding.forwarder.set_destinations(vec![destination], &[]);
     assert_eq!(world.arrived_after(3).await, with_state([90], "ot=th:e666"));
 }

@@ -116,7 +116,7 @@ impl Server {
 
     /// A destination for the logs of all tenants.
     fn named(self: &Arc<Self>, name: &str) -> Destination {
-        Destination { signals: vec![Signal::Logs], ..Destination::of_traces(name, self.clone()) }
+        Destination { signals: vec![Signal::Logs], ..Destination::for_traces(name, self.clone()) }
     }
 
     /// A destination for the logs of the tenant with the same name.

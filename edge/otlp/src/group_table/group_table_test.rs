@@ -47,21 +47,22 @@ fn new_groups_beyond_the_limit_share_the_overflow_group() {
     assert_eq!(groups.len(), 3);
 }
 
-fn of_service(number: usize) -> Group {
+fn service_group(number: usize) -> Group {
     Group { service: number.to_string(), span_name: "op".into(), ..Group::default() }
 }
 
 #[test]
 fn a_full_tenant_keeps_its_services_apart_and_leaves_room_for_others() {
     let groups = GroupTable::new(100);
-    let by_tenant = [(Tenant::new("small").unwrap(), TenantLimits::of_groups(3).usual)].into();
+    let by_tenant =
+        [(Tenant::new("small").unwrap(), TenantLimits::with_label_sets(3).usual)].into();
     groups.set_tenant_limits(TenantLimits {
         by_tenant,
         is_shared: true,
         ..TenantLimits::default()
     });
     let own_groups = |tenant, services| {
-        let all = (0..services).map(|number| intern_of(&groups, tenant, of_service(number)));
+        let all = (0..services).map(|number| intern_of(&groups, tenant, service_group(number)));
         all.filter(|group| !group.overflowed).count()
     };
     assert_eq!(own_groups("small", 10), 6, "small services get up to twice the limit");
@@ -89,7 +90,7 @@ fn call(service: &str, environment: &str, peer: &str, peer_kind: &str) -> Group 
         (PEER_KIND, peer_kind),
     ]);
     let service = service.into();
-    Group { family: Family::Dependencies, service, dimensions, ..of_service(0) }
+    Group { family: Family::Dependencies, service, dimensions, ..service_group(0) }
 }
 
 #[test]

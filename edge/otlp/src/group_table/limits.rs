@@ -39,7 +39,7 @@ impl Default for GroupLimits {
 #[cfg(test)]
 impl TenantLimits {
     /// Gives each tenant this limit `label_sets`.
-    pub(crate) fn of_groups(groups: usize) -> Self {
+    pub(crate) fn with_label_sets(groups: usize) -> Self {
         let usual = GroupLimits { groups, ..GroupLimits::default() };
         TenantLimits { usual, ..TenantLimits::default() }
     }

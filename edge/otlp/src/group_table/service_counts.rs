@@ -73,7 +73,7 @@ impl ServiceCounts {
 
     /// Adds a group with the `sign` 1, and removes it with -1.
     pub(super) fn update(&mut self, tenant: u32, encoded: &[u8], admission: Admission, sign: i32) {
-        let has_no_service = Family::of_encoded(encoded) == Some(Family::Otlp);
+        let has_no_service = Family::from_encoded(encoded) == Some(Family::Otlp);
         if has_no_service || matches!(admission, Admission::Overflow(_)) {
             return;
         }

@@ -241,7 +241,7 @@ impl TenantUsage {
 
 /// The index of a group's family among the volatile ones.
 pub(super) fn volatile_family(encoded: &[u8]) -> Option<usize> {
-    let family = Family::of_encoded(encoded)?;
+    let family = Family::from_encoded(encoded)?;
     Family::VOLATILE.iter().position(|volatile| *volatile == family)
 }
 

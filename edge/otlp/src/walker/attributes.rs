@@ -6,7 +6,7 @@ use tributary_model::Amount;
 
 /// The largest value that a span can add to a sum. Times the greatest weight, it still fits into a
 /// delta.
-const MAX_AMOUNT: Amount = Amount::of_whole(1 << 53);
+const MAX_AMOUNT: Amount = Amount::from_whole(1 << 53);
 
 /// Attributes of OpenTelemetry's conventions, each with those that take its place if it is absent:
 /// its older names, and those of widespread instrumentation.
@@ -92,8 +92,8 @@ pub(super) fn number(value: &AnyValue) -> Option<f64> {
 /// The value that a span adds to a sum. `None` if it is negative, or above [`MAX_AMOUNT`].
 pub(super) fn amount(value: &AnyValue) -> Option<Amount> {
     let amount = match value.value {
-        Some(Value::IntValue(number)) => Amount::of_whole(number.try_into().ok()?),
-        _ => Amount::of_float(number(value)?)?,
+        Some(Value::IntValue(number)) => Amount::from_whole(number.try_into().ok()?),
+        _ => Amount::from_float(number(value)?)?,
     };
     (amount <= MAX_AMOUNT).then_some(amount)
 }

@@ -134,7 +134,7 @@ impl Grouping {
         let peer = config.dependencies.then(|| PeerKeys::new(&mut keys, is_signed));
         let span_keys = AttributeKeys::new(keys.names.iter().map(String::as_str));
         let weight = |(service, rate): (&String, &f64)| {
-            Some((service.clone(), Weight::of_rate(*rate).ok()?))
+            Some((service.clone(), Weight::from_rate(*rate).ok()?))
         };
         Grouping {
             service: keys.index(SERVICE_NAME),
@@ -167,7 +167,7 @@ impl Grouping {
     }
 
     pub(super) fn pod_of(&self, resource: &Resource, find: FindPod<'_>) -> Option<Arc<Pod>> {
-        Pod::of_resource(self.pod.map(|key| resource.get(key).map(|(text, _)| text)), find)
+        Pod::from_resource(self.pod.map(|key| resource.get(key).map(|(text, _)| text)), find)
     }
 
     /// Encodes all that [`Self::groups`] takes from a resource, after the number of its tenant.
@@ -184,8 +184,8 @@ impl Grouping {
         &self,
         resource: &Resource,
     ) -> Option<Result<Weight, InvalidWeight>> {
-        let (rate, _) = of_resource(self.rate.as_ref()?, resource)?;
-        let weight = Weight::of_rate(rate.parse().unwrap_or(f64::NAN));
+        let (rate, _) = resource_value(self.rate.as_ref()?, resource)?;
+        let weight = Weight::from_rate(rate.parse().unwrap_or(f64::NAN));
         Some(weight.and_then(|weight| self.limited(weight)))
     }
 
@@ -246,14 +246,14 @@ impl Grouping {
         let name = String::from_utf8_lossy(&name[..name.len().min(MAX_ATTRIBUTE_BYTES)]);
         let mut all = Labels::default();
         for (at, attribute) in self.attributes.iter().enumerate() {
-            let mut of_value = TextLimit::default();
+            let mut value_limit = TextLimit::default();
             if let Some((_, value)) = attribute.find(values) {
-                all.set(&attribute.name, of_value.shorten(text(value)));
-            } else if let Some((text, is_shortened)) = of_resource(attribute, resource) {
-                of_value.any_shortened = is_shortened;
+                all.set(&attribute.name, value_limit.shorten(text(value)));
+            } else if let Some((text, is_shortened)) = resource_value(attribute, resource) {
+                value_limit.any_shortened = is_shortened;
                 all.set(&attribute.name, text);
             }
-            limit.any_shortened |= of_value.any_shortened && at < self.dimensions;
+            limit.any_shortened |= value_limit.any_shortened && at < self.dimensions;
         }
         let mut group = Group {
             family: Family::Spans,
@@ -313,26 +313,27 @@ impl Grouping {
     /// The group of a span that is one end of a call.
     fn call_group(
         &self,
-        of_span: &Group,
+        span_group: &Group,
         has_parent: bool,
         values: &[Option<AnyValue>],
     ) -> Option<(Group, Contribution)> {
         let keys = self.peer.as_ref()?;
-        if of_span.kind == SpanKind::Server && has_parent {
-            let service = of_span.service.clone();
-            let external = of_span.external.clone();
+        if span_group.kind == SpanKind::Server && has_parent {
+            let service = span_group.service.clone();
+            let external = span_group.external.clone();
             let group = Group { family: Family::Inbound, service, external, ..Group::default() };
             return Some((group, Contribution::InboundCall));
         }
-        let unnamed = || (PeerKind::Host, format!("{}/{}", of_span.service, of_span.span_name));
+        let unnamed =
+            || (PeerKind::Host, format!("{}/{}", span_group.service, span_group.span_name));
         let (kind, peer) =
-            has_peer(of_span.kind).then(|| keys.peer(values).unwrap_or_else(unnamed))?;
+            has_peer(span_group.kind).then(|| keys.peer(values).unwrap_or_else(unnamed))?;
         // A consumer's peer is its caller. Without a queue's name, nothing would join it to the
         // producer.
-        if of_span.kind == SpanKind::Consumer && kind != PeerKind::Queue {
+        if span_group.kind == SpanKind::Consumer && kind != PeerKind::Queue {
             return None;
         }
-        let mut group = Group { family: Family::Dependencies, ..of_span.clone() };
+        let mut group = Group { family: Family::Dependencies, ..span_group.clone() };
         group.dimensions.set(PEER, TextLimit::default().shorten(peer));
         group.dimensions.set(PEER_KIND, kind.name());
         let is_address = kind == PeerKind::Host;
@@ -350,8 +351,9 @@ impl Grouping {
         let text = |key: usize| resource.get(key).map_or("", |(text, _)| text);
         let name = self.instance_name(resource).unwrap_or_default();
         let dimensions = self.attributes[..self.dimensions].iter();
-        let dimensions = dimensions
-            .filter_map(|attribute| Some((&*attribute.name, of_resource(attribute, resource)?.0)));
+        let dimensions = dimensions.filter_map(|attribute| {
+            Some((&*attribute.name, resource_value(attribute, resource)?.0))
+        });
         let host = self.instance.last().map(|key| (HOST, text(*key)));
         let host = host.filter(|(_, host)| !host.is_empty());
         let nested = if key.is_nested { "true" } else { "" };
@@ -370,19 +372,23 @@ impl Grouping {
 }
 
 impl Sum {
-    /// `of_span` has all attributes on which groups depend as its dimensions.
-    fn group(&self, of_span: &Group, values: &[Option<AnyValue>]) -> Option<(Group, Contribution)> {
+    /// `span_group` has all attributes on which groups depend as its dimensions.
+    fn group(
+        &self,
+        span_group: &Group,
+        values: &[Option<AnyValue>],
+    ) -> Option<(Group, Contribution)> {
         let (key, _) = self.value.find(values)?;
-        let is_counted = self.keep.iter().all(|filter| filter.matches(of_span))
-            && !self.drop.iter().any(|filter| filter.matches(of_span));
-        let labels = of_span
+        let is_counted = self.keep.iter().all(|filter| filter.matches(span_group))
+            && !self.drop.iter().any(|filter| filter.matches(span_group));
+        let labels = span_group
             .dimensions
             .iter()
             .filter(|(name, _)| self.labels.iter().any(|label| label == name));
         is_counted.then(|| {
             let family = self.family.clone();
-            let service = of_span.service.clone();
-            let external = of_span.external.clone();
+            let service = span_group.service.clone();
+            let external = span_group.external.clone();
             (
                 Group {
                     family,
@@ -397,6 +403,6 @@ impl Sum {
     }
 }
 
-fn of_resource<'r>(attribute: &Attribute, resource: &'r Resource) -> Option<(&'r str, bool)> {
+fn resource_value<'r>(attribute: &Attribute, resource: &'r Resource) -> Option<(&'r str, bool)> {
     attribute.keys.iter().find_map(|key| resource.get(*key))
 }

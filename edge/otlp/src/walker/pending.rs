@@ -46,7 +46,11 @@ impl Measured {
             start_ns,
             end_ns,
             parent,
-            weight: if trace_state.is_empty() { None } else { Weight::of_trace_state(trace_state) },
+            weight: if trace_state.is_empty() {
+                None
+            } else {
+                Weight::from_trace_state(trace_state)
+            },
         }
     }
 }

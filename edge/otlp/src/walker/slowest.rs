@@ -46,7 +46,7 @@ impl Slowest {
     #[inline(always)]
     pub(super) fn see_call(&mut self, cell: u32, end_ns: u64, ids: Option<SpanIds>) {
         if let Some((kept, ids)) = self.by_cell.get_mut(cell as usize).zip(ids) {
-            let call = Exemplar::of_call(ids, (end_ns / 1_000_000) as i64);
+            let call = Exemplar::for_call(ids, (end_ns / 1_000_000) as i64);
             if call.duration_ns > kept.duration_ns {
                 *kept = call;
             }

@@ -337,9 +337,9 @@ mod tests {
             let known = deltas.windows.iter().position(|known| *known == end);
             let window = known.map_or_else(|| deltas.add_window(end), |known| known as u32);
             let Interned { slot, number: named, .. } = intern(groups, &tenant, number);
-            deltas.add_cell(slot, named, window, Observation::of_duration(layout, duration_ns));
-            let of_layout = expected.tenant(&tenant).layout(layout.id(), layout);
-            let of_group = of_layout
+            deltas.add_cell(slot, named, window, Observation::from_duration(layout, duration_ns));
+            let layout_content = expected.tenant(&tenant).layout(layout.id(), layout);
+            let of_group = layout_content
                 .groups
                 .entry(group(number).id(&tenant))
                 .or_insert_with(|| GroupContent { group: group(number), windows: BTreeMap::new() });

@@ -61,7 +61,7 @@ impl CorsRules {
     pub(crate) fn preflight(&self, request: &Parts) -> Option<Response<Bytes>> {
         let request_headers = &request.headers;
         let method = request_headers.get(ACCESS_CONTROL_REQUEST_METHOD)?;
-        Signal::of_http_path(request.uri.path())?;
+        Signal::from_http_path(request.uri.path())?;
         if request.method != Method::OPTIONS || !request_headers.contains_key(ORIGIN) {
             return None;
         }

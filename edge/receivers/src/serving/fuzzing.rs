@@ -54,7 +54,7 @@ pub async fn unpack(
     let mut most_bytes = 0;
     let mut record_reserved = || most_bytes = metrics.buffered_bytes.get().max(most_bytes);
     let decoding = async {
-        let coding = Coding::of_http(&HeaderMap::from_iter(headers))?;
+        let coding = Coding::from_http_headers(&HeaderMap::from_iter(headers))?;
         let mut unpacker = Unpacker::new(coding, limit_bytes, None, &budget)?;
         for part in parts {
             unpacker.take(part).await?;

@@ -134,15 +134,16 @@ impl CoreState {
     }
 
     fn count(&mut self, content: &DeltaSet) {
-        for of_tenant in content.tenants.values() {
-            let groups = of_tenant.layouts.values().flat_map(|of_layout| of_layout.groups.values());
+        for tenant_content in content.tenants.values() {
+            let groups =
+                tenant_content.layouts.values().flat_map(|of_layout| of_layout.groups.values());
             for group in groups {
                 for (end, delta) in &group.windows {
                     let key = (group.group.service.to_string(), end.0);
                     *self.counted.entry(key).or_default() += delta.count / 1024;
                 }
             }
-            for series in of_tenant.samples.values() {
+            for series in tenant_content.samples.values() {
                 for time_ms in series.points.keys() {
                     *self.counted.entry(("sample".into(), *time_ms)).or_default() += 1;
                 }

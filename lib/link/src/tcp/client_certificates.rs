@@ -40,7 +40,7 @@ impl ClientCertificates {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let names = names_of(&certificate).unwrap_or_default();
         // The CA of the cluster may be in the file by mistake.
-        if names.iter().any(|name| PeerName::of_uri(name).is_some()) {
+        if names.iter().any(|name| PeerName::from_uri(name).is_some()) {
             return None;
         }
         let tenants =

@@ -33,7 +33,7 @@ impl AuditEvent {
     }
 
     #[must_use]
-    pub fn of_tenant(self, tenant: impl ToString) -> Self {
+    pub fn with_tenant(self, tenant: impl ToString) -> Self {
         AuditEvent { tenant: shortened(tenant.to_string()), ..self }
     }
 }
@@ -64,7 +64,7 @@ impl ClusterMetadata {
                 AuditEvent::new("node.join", format!("{name} with the token {token}"))
             }
             EndRegistration { key, .. } => {
-                let name = self.registrations.of_key(key).map(|(name, _)| name.to_string());
+                let name = self.registrations.for_key(key).map(|(name, _)| name.to_string());
                 AuditEvent::new("node.revoke", name.as_ref().unwrap_or(key))
             }
             RemoveEdges { ids } => {
@@ -148,9 +148,9 @@ impl ClusterMetadata {
                     ("ha_pairs", known.ha_pairs != spec.ha_pairs),
                 ];
                 let changed = parts.iter().filter(|(_, differs)| *differs).map(|(part, _)| part);
-                AuditEvent::new(action, list(changed)).of_tenant(name)
+                AuditEvent::new(action, list(changed)).with_tenant(name)
             }
-            DeleteTenant { name } => AuditEvent::new("tenant.delete", "").of_tenant(name),
+            DeleteTenant { name } => AuditEvent::new("tenant.delete", "").with_tenant(name),
             PutKey { key, .. } => key_event("key.create", key),
             RevokeKey { fingerprint } => match self.tenant_registry.keys.get(fingerprint) {
                 Some(key) => key_event("key.revoke", key),
@@ -161,7 +161,7 @@ impl ClusterMetadata {
                     changes.put.iter().map(|(text, of)| format!("{} {text}", of.state.name()));
                 let removed = changes.removed.iter().map(|text| format!("deleted {text}"));
                 let details = format!("{service}: {}", list(put.chain(removed)));
-                AuditEvent::new("templates.change", details).of_tenant(tenant)
+                AuditEvent::new("templates.change", details).with_tenant(tenant)
             }
             ChangeTemplates { .. } | SetRestrictions { .. } => return None,
         })
@@ -178,7 +178,7 @@ fn key_event(action: &str, Key { name, role, .. }: &Key) -> AuditEvent {
         }
         Role::Tenants { tenants, scopes } => {
             let scopes = list(scopes.iter().map(|scope| scope.word()));
-            AuditEvent::new(action, format!("{name}: {scopes}")).of_tenant(list(tenants))
+            AuditEvent::new(action, format!("{name}: {scopes}")).with_tenant(list(tenants))
         }
     }
 }
@@ -194,7 +194,7 @@ fn rules_event(files: &DocumentChanges, known: &Documents) -> Option<AuditEvent>
         changes.push(format!("{verb} {}", parts.next().unwrap_or(key)));
     }
     (!changes.is_empty())
-        .then(|| AuditEvent::new("rules.change", list(changes)).of_tenant(list(tenants)))
+        .then(|| AuditEvent::new("rules.change", list(changes)).with_tenant(list(tenants)))
 }
 
 fn settings_event(from: Settings, to: Settings) -> AuditEvent {

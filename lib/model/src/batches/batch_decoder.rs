@@ -25,8 +25,8 @@ impl BatchDecoder {
             };
             points.iter().map(of_day).collect::<Option<Vec<_>>>()?.pop()
         })?;
-        for (tenant, of_tenant) in &content.tenants {
-            for (id, series) in &of_tenant.samples {
+        for (tenant, tenant_content) in &content.tenants {
+            for (id, series) in &tenant_content.samples {
                 for time_ms in series.points.keys() {
                     let key = (tenant.clone(), *id, day_of(*time_ms));
                     self.labels.entry(key).or_insert_with(|| series.labels.clone());

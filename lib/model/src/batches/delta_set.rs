@@ -82,10 +82,10 @@ impl DeltaSet {
     pub fn by_shard(self, shards: u16) -> BTreeMap<u16, DeltaSet> {
         let mut parts = BTreeMap::<u16, DeltaSet>::new();
         for (tenant, content) in self.tenants {
-            for (layout_id, of_layout) in content.layouts {
-                for (id, group) in of_layout.groups {
+            for (layout_id, layout_content) in content.layouts {
+                for (id, group) in layout_content.groups {
                     let part = parts.entry(id.shard(shards)).or_default().tenant(&tenant);
-                    part.layout(layout_id, &of_layout.layout).groups.insert(id, group);
+                    part.layout(layout_id, &layout_content.layout).groups.insert(id, group);
                 }
             }
             for (id, series) in content.samples {
@@ -99,7 +99,7 @@ impl DeltaSet {
     /// The shards that have data in this set.
     pub fn shards(&self, shards: u16) -> BTreeSet<u16> {
         let deltas = self.tenants.values().flat_map(|content| content.layouts.values());
-        let groups = deltas.flat_map(|of_layout| of_layout.groups.keys());
+        let groups = deltas.flat_map(|layout_content| layout_content.groups.keys());
         let series = self.tenants.values().flat_map(|content| content.samples.keys());
         groups.map(|id| id.shard(shards)).chain(series.map(|id| id.shard(shards))).collect()
     }
@@ -149,8 +149,8 @@ impl DeltaSet {
                     deltas.each(Some(&layout.1), &mut Delta::default(), |end, delta| {
                         windows.insert(end, delta.clone());
                     })?;
-                    let of_layout = content.tenant(&tenant).layout(layout.0, &layout.1);
-                    of_layout.groups.insert(id, GroupContent { group, windows });
+                    let layout_content = content.tenant(&tenant).layout(layout.0, &layout.1);
+                    layout_content.groups.insert(id, GroupContent { group, windows });
                 }
                 Section::Series { id, labels, points } => {
                     let labels = match labels {
@@ -212,10 +212,10 @@ impl TenantContent {
 
     fn encode(&self, w: &mut Writer) {
         w.varint(self.layouts.len() as u64);
-        for of_layout in self.layouts.values() {
-            of_layout.layout.encode(w);
-            w.varint(of_layout.groups.len() as u64);
-            for content in of_layout.groups.values() {
+        for layout_content in self.layouts.values() {
+            layout_content.layout.encode(w);
+            w.varint(layout_content.groups.len() as u64);
+            for content in layout_content.groups.values() {
                 content.group.encode(w);
                 w.varint(content.windows.len() as u64);
                 for (end, delta) in &content.windows {

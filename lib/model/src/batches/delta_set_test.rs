@@ -21,14 +21,14 @@ fn content(parts: &[Part]) -> DeltaSet {
     for &(tenant, layout, number, window, duration_ns) in parts {
         let tenant = Tenant::new(&format!("t{tenant}")).expect("valid");
         let layout = &layouts()[usize::from(layout)];
-        let of_tenant = content.tenant(&tenant);
+        let tenant_content = content.tenant(&tenant);
         let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
         // The value depends on the time only, so no two samples conflict.
-        of_tenant.sample(&tenant, labels, window, window as f64);
+        tenant_content.sample(&tenant, labels, window, window as f64);
         let group = group(number);
         let id = group.id(&tenant);
         let windows = BTreeMap::new();
-        let of_group = of_tenant
+        let of_group = tenant_content
             .layout(layout.id(), layout)
             .groups
             .entry(id)

@@ -112,7 +112,7 @@ impl RequestSamplesBuilder {
             labels.truncate(begin);
             return Ok(());
         }
-        let id = SeriesId::of_encoded(&mut self.ids, &labels[begin..]);
+        let id = SeriesId::from_encoded(&mut self.ids, &labels[begin..]);
         check(id, labels.len() - begin).inspect_err(|_| labels.truncate(begin))?;
         series.push(SeriesEntry {
             id,

@@ -152,7 +152,7 @@ fn groups<'a>(
         let begin = at(r);
         Group::skip(r)?;
         let definition = &bytes[begin..at(r)];
-        let id = GroupId::of_encoded(ids, definition);
+        let id = GroupId::from_encoded(ids, definition);
         groups.next(id)?;
         let count = r.varint()?;
         let begin = at(r);
@@ -180,7 +180,7 @@ fn series(
     let mut points = Vec::new();
     for _ in 0..r.varint()? {
         let labels = read_series(r, &mut points)?;
-        let id = SeriesId::of_encoded(&mut ids, labels);
+        let id = SeriesId::from_encoded(&mut ids, labels);
         let mut times = Ascending::default();
         series.next(id)?;
         points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;

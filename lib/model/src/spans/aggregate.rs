@@ -106,7 +106,7 @@ impl Group {
     pub fn aggregate_id(tenant: &Tenant, member: &[u8]) -> Option<GroupId> {
         let mut w = Writer::onto(Vec::with_capacity(member.len()));
         let has_aggregate = Group::encode_aggregate(member, &mut w).ok()?;
-        has_aggregate.then(|| GroupId::of_encoded(&mut GroupId::hasher(tenant), &w.into_bytes()))
+        has_aggregate.then(|| GroupId::from_encoded(&mut GroupId::hasher(tenant), &w.into_bytes()))
     }
 }
 
@@ -117,14 +117,14 @@ impl DeltaSet {
     pub fn with_aggregates(self) -> DeltaSet {
         let mut set = self.without_aggregates();
         for (tenant, content) in &mut set.tenants {
-            for of_layout in content.layouts.values_mut() {
-                let members = Vec::from_iter(of_layout.groups.keys().copied());
+            for layout_content in content.layouts.values_mut() {
+                let members = Vec::from_iter(layout_content.groups.keys().copied());
                 for member in members {
-                    let member = &of_layout.groups[&member];
+                    let member = &layout_content.groups[&member];
                     let Some(group) = member.group.aggregate() else { continue };
                     let windows = member.windows.clone();
                     let id = group.id(tenant);
-                    of_layout.add(id, GroupContent { group, windows });
+                    layout_content.add(id, GroupContent { group, windows });
                 }
             }
         }
@@ -135,9 +135,9 @@ impl DeltaSet {
     #[must_use]
     pub fn without_aggregates(mut self) -> DeltaSet {
         self.tenants.retain(|_, content| {
-            content.layouts.retain(|_, of_layout| {
-                of_layout.groups.retain(|_, content| !content.group.family.is_aggregate());
-                !of_layout.groups.is_empty()
+            content.layouts.retain(|_, layout_content| {
+                layout_content.groups.retain(|_, content| !content.group.family.is_aggregate());
+                !layout_content.groups.is_empty()
             });
             !content.is_empty()
         });

@@ -13,18 +13,18 @@ pub struct Amount(pub u128);
 const UNITS: u64 = 1_000_000_000_000;
 
 impl Amount {
-    pub const fn of_whole(number: u64) -> Self {
+    pub const fn from_whole(number: u64) -> Self {
         Amount(number as u128 * UNITS as u128)
     }
 
     /// Rounds a number to twelve decimal places. Returns `None` if it is negative, NaN, or at least
     /// 2^64.
-    pub fn of_float(number: f64) -> Option<Self> {
+    pub fn from_float(number: f64) -> Option<Self> {
         if !(0.0..u64::MAX as f64).contains(&number) {
             return None;
         }
         let fraction = (number.fract() * UNITS as f64).round() as u64;
-        Some(Amount(Self::of_whole(number as u64).0 + u128::from(fraction)))
+        Some(Amount(Self::from_whole(number as u64).0 + u128::from(fraction)))
     }
 
     /// Converts a sum of amounts times their weights. Whole numbers up to 2^53 stay exact.
@@ -49,22 +49,22 @@ mod tests {
     #[test]
     fn small_amounts_add_up() {
         for (each, expected) in [(0.000_000_4, 0.000_4), (1e-12, 1e-9), (0.1, 100.0), (0.0, 0.0)] {
-            assert_eq!(total_of(Amount::of_float(each).unwrap(), 1000), expected);
+            assert_eq!(total_of(Amount::from_float(each).unwrap(), 1000), expected);
         }
     }
 
     #[test]
     fn numbers_that_a_counter_cannot_add_are_no_amounts() {
         for number in [-1e-9, f64::NAN, f64::INFINITY, 2e19] {
-            assert_eq!(Amount::of_float(number), None, "{number}");
+            assert_eq!(Amount::from_float(number), None, "{number}");
         }
     }
 
     proptest! {
         #[test]
         fn whole_numbers_stay_exact(number in 0..=1u64 << 53) {
-            prop_assert_eq!(Amount::of_float(number as f64), Some(Amount::of_whole(number)));
-            prop_assert_eq!(total_of(Amount::of_whole(number), 1), number as f64);
+            prop_assert_eq!(Amount::from_float(number as f64), Some(Amount::from_whole(number)));
+            prop_assert_eq!(total_of(Amount::from_whole(number), 1), number as f64);
         }
     }
 }

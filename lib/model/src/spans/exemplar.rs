@@ -6,7 +6,7 @@
 //! the counters.
 //!
 //! The families of dependencies and of inbound calls keep the call with the lowest id instead: see
-//! [`Exemplar::of_call`].
+//! [`Exemplar::for_call`].
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ impl Exemplar {
     /// An exemplar that is the greater the lower the id of a call is. `ids` are those of the client
     /// span, which the server span has as its parent. So the edges of caller and callee choose the
     /// same call without talking to each other. Its duration means nothing.
-    pub fn of_call(ids: SpanIds, end_ms: i64) -> Self {
+    pub fn for_call(ids: SpanIds, end_ms: i64) -> Self {
         Exemplar { duration_ns: !u64::from_be_bytes(ids.span), end_ms, ids }
     }
 

@@ -64,10 +64,10 @@ impl Metric {
         // The processor converts 63 bits, and a slow routine does the rest.
         #[cold]
         #[inline(never)]
-        fn of_large(integer: u128) -> f64 {
+        fn from_large(integer: u128) -> f64 {
             integer as f64
         }
-        i64::try_from(integer).map_or_else(|_| of_large(integer), |small| small as f64)
+        i64::try_from(integer).map_or_else(|_| from_large(integer), |small| small as f64)
     }
 }
 
@@ -105,7 +105,7 @@ impl PeerKind {
         }
     }
 
-    pub fn of_name(name: &str) -> Self {
+    pub fn from_name(name: &str) -> Self {
         use PeerKind::{Database, Host, Model, Queue, Service};
         [Service, Database, Queue, Model]
             .into_iter()
@@ -208,7 +208,7 @@ impl Family {
         }
     }
 
-    pub fn of_key(key: &str) -> Option<Self> {
+    pub fn from_key(key: &str) -> Option<Self> {
         Self::BUILT_IN
             .into_iter()
             .chain([Family::Otlp, Family::Services, Family::Peers])
@@ -217,7 +217,7 @@ impl Family {
     }
 
     /// The family of an encoded group.
-    pub fn of_encoded(group: &[u8]) -> Option<Self> {
+    pub fn from_encoded(group: &[u8]) -> Option<Self> {
         Family::decode(&mut Reader::new(group)).ok()
     }
 

@@ -40,7 +40,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    pub fn of_name(name: &'a str) -> Option<Self> {
+    pub fn from_name(name: &'a str) -> Option<Self> {
         Some(match name {
             "family" => Field::Family,
             "service" => Field::Service,
@@ -91,8 +91,8 @@ mod tests {
             Field::External("dimension/region"),
         ];
         for field in fields {
-            assert_eq!(Field::of_name(&field.name()), Some(field));
+            assert_eq!(Field::from_name(&field.name()), Some(field));
         }
-        assert_eq!(Field::of_name("le"), None);
+        assert_eq!(Field::from_name("le"), None);
     }
 }

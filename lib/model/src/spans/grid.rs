@@ -35,7 +35,7 @@ impl NativeHistogram {
     /// The histogram of durations in seconds that has these counts, each with the number of the
     /// grid's bounds below its bucket. The numbers have to ascend. The first bucket of the grid is
     /// the zero bucket.
-    pub fn of_grid(counts: impl Iterator<Item = (usize, f64)>, sum: f64) -> Self {
+    pub fn from_grid(counts: impl Iterator<Item = (usize, f64)>, sum: f64) -> Self {
         let schema = BUCKETS_PER_DOUBLING.ilog2() as i32;
         let zero_threshold = 2f64.powi(FIRST_POWER);
         let mut histogram = NativeHistogram { schema, zero_threshold, sum, ..Self::default() };
@@ -52,7 +52,7 @@ impl NativeHistogram {
     }
 }
 
-/// The upper bound of the bucket that has this index in [`NativeHistogram::of_grid`]. The index has
+/// The upper bound of the bucket that has this index in [`NativeHistogram::from_grid`]. The index has
 /// to be from -159 to 136.
 pub(crate) fn bound_ns(index: i32) -> u64 {
     GRID_NS[(index - FIRST_POWER * BUCKETS_PER_DOUBLING as i32) as usize]

@@ -78,7 +78,7 @@ impl Group {
     pub fn id(&self, tenant: &Tenant) -> GroupId {
         let mut w = Writer::new();
         self.encode(&mut w);
-        GroupId::of_encoded(&mut GroupId::hasher(tenant), &w.into_bytes())
+        GroupId::from_encoded(&mut GroupId::hasher(tenant), &w.into_bytes())
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -162,22 +162,22 @@ impl GroupId {
 
     /// The id of an encoded group, which must be valid.
     #[inline]
-    pub(crate) fn of_encoded(hasher: &mut IdHasher, group: &[u8]) -> Self {
+    pub(crate) fn from_encoded(hasher: &mut IdHasher, group: &[u8]) -> Self {
         let mut r = Reader::new(group);
         let family = Family::decode(&mut r).unwrap_or_default();
-        let of_service = hasher.hash(r.bytes().unwrap_or_default());
-        let of_group = hasher.hash(group);
+        let service_hash = hasher.hash(r.bytes().unwrap_or_default());
+        let group_hash = hasher.hash(group);
         let placed_by = match family {
-            Family::Services | Family::Peers => of_service,
+            Family::Services | Family::Peers => service_hash,
             // These have no service.
-            Family::Otlp => of_group,
-            _ => of_service ^ bits(of_group, BELOW_SPREAD, BELOW_SERVICE),
+            Family::Otlp => group_hash,
+            _ => service_hash ^ bits(group_hash, BELOW_SPREAD, BELOW_SERVICE),
         };
         GroupId(
             u128::from(family.tag()) << BELOW_FAMILY
-                | bits(of_service, BELOW_SERVICE, BELOW_FAMILY)
+                | bits(service_hash, BELOW_SERVICE, BELOW_FAMILY)
                 | bits(placed_by, BELOW_PLACEMENT, BELOW_SERVICE)
-                | bits(of_group, 0, BELOW_PLACEMENT),
+                | bits(group_hash, 0, BELOW_PLACEMENT),
         )
     }
 
@@ -191,8 +191,8 @@ impl GroupId {
         let mut first = u128::from(family.tag()) << BELOW_FAMILY;
         let mut free_bits = BELOW_FAMILY;
         if let Some(service) = service {
-            let of_service = GroupId::hasher(tenant).hash(service.as_bytes());
-            first |= bits(of_service, BELOW_SERVICE, BELOW_FAMILY);
+            let service_hash = GroupId::hasher(tenant).hash(service.as_bytes());
+            first |= bits(service_hash, BELOW_SERVICE, BELOW_FAMILY);
             free_bits = BELOW_SERVICE;
         }
         GroupId(first)..=GroupId(first | bits(u128::MAX, 0, free_bits))
@@ -200,8 +200,8 @@ impl GroupId {
 
     /// The shards in which a service may have groups of spans. Some may be the same.
     pub fn shards_of(tenant: &Tenant, service: &str, shards: u16) -> [u16; 4] {
-        let of_service = GroupId::hasher(tenant).hash(service.as_bytes());
-        [0, 1, 2, 3].map(|spread| GroupId(of_service ^ spread << BELOW_SPREAD).shard(shards))
+        let service_hash = GroupId::hasher(tenant).hash(service.as_bytes());
+        [0, 1, 2, 3].map(|spread| GroupId(service_hash ^ spread << BELOW_SPREAD).shard(shards))
     }
 
     pub fn is_aggregate(self) -> bool {

@@ -15,7 +15,7 @@ use crate::spans::threshold::{Threshold, TraceState};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sampling {
-    /// An attribute of the span or its resource that has the rate: see [`Weight::of_rate`].
+    /// An attribute of the span or its resource that has the rate: see [`Weight::from_rate`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attribute: Option<String>,
     /// The rate of each service, for spans without that attribute.
@@ -31,12 +31,13 @@ impl Sampling {
     /// The greatest weight that a span can state for itself. It allows for thresholds that were
     /// rounded to few digits.
     pub fn max_weight(&self) -> Weight {
-        let limit = self.min_probability.and_then(|probability| Weight::of_rate(probability).ok());
+        let limit =
+            self.min_probability.and_then(|probability| Weight::from_rate(probability).ok());
         Weight(limit.map_or(u32::MAX, |Weight(units)| units + units / 100))
     }
 }
 
-/// The rates are checked with [`Weight::of_rate`], which rejects NaN.
+/// The rates are checked with [`Weight::from_rate`], which rejects NaN.
 impl Eq for Sampling {}
 
 /// The number of calls that a span stands for, in units of 1/1024.
@@ -54,7 +55,7 @@ impl Weight {
 
     /// The weight for a probability up to 1, such as 0.1. A greater number means one in so many,
     /// such as 10.
-    pub fn of_rate(rate: f64) -> Result<Self, InvalidWeight> {
+    pub fn from_rate(rate: f64) -> Result<Self, InvalidWeight> {
         let calls = if rate <= 1.0 { 1.0 / rate } else { rate };
         let is_valid = (1.0..=f64::from(Self::MAX_CALLS)).contains(&calls);
         if is_valid {
@@ -66,9 +67,9 @@ impl Weight {
 
     /// The weight that a W3C trace state such as `ot=th:e666` gives a span. `None` if it has no
     /// threshold.
-    pub fn of_trace_state(state: &[u8]) -> Option<Result<Self, InvalidWeight>> {
+    pub fn from_trace_state(state: &[u8]) -> Option<Result<Self, InvalidWeight>> {
         let threshold = Threshold::parse(TraceState(state).threshold_digits()?);
-        Some(threshold.map_or(Err(InvalidWeight), |valid| Self::of_rate(valid.probability())))
+        Some(threshold.map_or(Err(InvalidWeight), |valid| Self::from_rate(valid.probability())))
     }
 }
 
@@ -79,7 +80,7 @@ mod tests {
     #[test]
     fn thresholds_give_the_weights_that_opentelemetry_defines() {
         let of = |state: &str| {
-            Weight::of_trace_state(state.as_bytes()).map(|weight| weight.map(|weight| weight.0))
+            Weight::from_trace_state(state.as_bytes()).map(|weight| weight.map(|weight| weight.0))
         };
         for (state, units) in [
             ("ot=th:0", 1024),
@@ -102,9 +103,12 @@ mod tests {
     #[test]
     fn a_rate_is_a_probability_or_its_inverse() {
         assert_eq!(
-            [0.1, 10.0, 1.0].map(Weight::of_rate),
+            [0.1, 10.0, 1.0].map(Weight::from_rate),
             [10_240, 10_240, 1024].map(|units| Ok(Weight(units)))
         );
-        assert_eq!([0.0, -1.0, 1e-9, 1e9, f64::NAN].map(Weight::of_rate), [Err(InvalidWeight); 5]);
+        assert_eq!(
+            [0.0, -1.0, 1e-9, 1e9, f64::NAN].map(Weight::from_rate),
+            [Err(InvalidWeight); 5]
+        );
     }
 }

@@ -26,7 +26,7 @@ impl Threshold {
 
     /// The probability is rounded to four significant hexadecimal digits, as the Collector does:
     /// 0.1 gives `e666`.
-    pub fn of_probability(probability: f64) -> Self {
+    pub fn from_probability(probability: f64) -> Self {
         let kept = (probability.clamp(0.0, 1.0) * RANGE as f64) as u64;
         let unit = 1 << (4 * (kept.max(1).ilog2() / 4).saturating_sub(3));
         Threshold(RANGE - (kept + unit / 2) / unit * unit)
@@ -120,12 +120,12 @@ mod tests {
     #[test]
     fn probabilities_give_the_thresholds_of_the_specification() {
         let thresholds =
-            [1.0, 0.5, 1.0 / 3.0, 0.1, 0.01, 0.001, 0.99].map(Threshold::of_probability);
+            [1.0, 0.5, 1.0 / 3.0, 0.1, 0.01, 0.001, 0.99].map(Threshold::from_probability);
         assert_eq!(
             thresholds.map(|threshold| threshold.to_string()),
             ["0", "8", "aaab", "e666", "fd70a", "ffbe77", "028f"]
         );
-        assert_eq!(Threshold::of_probability(0.0), Threshold::NEVER);
+        assert_eq!(Threshold::from_probability(0.0), Threshold::NEVER);
     }
 
     #[test]
@@ -137,7 +137,7 @@ mod tests {
             ("ot=th:x", 1.0, "ot=th:0"),
             ("ot=th:c,a=1", 0.0, "a=1"),
         ] {
-            let threshold = Threshold::of_probability(probability);
+            let threshold = Threshold::from_probability(probability);
             assert_eq!(TraceState(before.as_bytes()).after_sampling(threshold), after.as_bytes());
         }
     }

@@ -74,7 +74,7 @@ fn a_general_template_replaces_early_special_ones_unless_they_are_in_use() {
     let early = ["/users/alice/orders/NUMBER", "/users/bob/orders/NUMBER"];
     assert_eq!(learn(known, &early, &NamesInUse::default()).len(), 2);
     let in_use = NamesInUse {
-        of_rules: ["/users/carol/orders/1".into()].into(),
+        in_rules: ["/users/carol/orders/1".into()].into(),
         established: ["/users/bob/orders/*", "/users/me/orders/1", "/other"].map(Into::into).into(),
         is_only_proposed: false,
     };
@@ -90,7 +90,7 @@ fn a_general_template_replaces_early_special_ones_unless_they_are_in_use() {
 #[test]
 fn a_rule_that_names_a_template_does_not_keep_it_from_being_learned() {
     let known = &mut ServiceTemplates::default();
-    let in_use = NamesInUse { of_rules: ["job *".into()].into(), ..NamesInUse::default() };
+    let in_use = NamesInUse { in_rules: ["job *".into()].into(), ..NamesInUse::default() };
     assert_eq!(learn(known, &[], &in_use), ["kept job *"]);
     assert_eq!(learn(known, &["job NUMBER"], &in_use), ["learned job *"]);
 }
@@ -122,7 +122,7 @@ fn a_template_is_not_divided_in_a_quiet_hour_or_if_a_rule_or_an_operator_needs_i
     learn(known, &["/users/WORD"], unused);
     assert_eq!(learn(known, &["/users/alice", "/users/bob"], unused), ["learned /users/*"]);
     let with_outlier = &["/users/WORD", "/users/me"];
-    let in_use = &NamesInUse { of_rules: ["/users/*".into()].into(), ..NamesInUse::default() };
+    let in_use = &NamesInUse { in_rules: ["/users/*".into()].into(), ..NamesInUse::default() };
     assert_eq!(learn(known, with_outlier, in_use), ["learned /users/*"]);
     assert_eq!(learn(&mut known.clone(), with_outlier, unused).len(), 2);
     known.by_text.values_mut().for_each(|template| template.state = TemplateState::Pinned);
@@ -137,8 +137,8 @@ fn a_special_template_stays_if_the_general_one_does_not_fit() {
         propose(&sample(&["/users/WORD/orders/NUMBER"]), known).into_changes(known, &in_use, 0, 0)
     };
     assert_eq!(Vec::from_iter(changes(NamesInUse::default()).removed), ["/users/al/orders/*"]);
-    let of_rules = ["/users/carol/orders/1".into()].into();
-    assert!(changes(NamesInUse { of_rules, ..NamesInUse::default() }).is_empty());
+    let in_rules = ["/users/carol/orders/1".into()].into();
+    assert!(changes(NamesInUse { in_rules, ..NamesInUse::default() }).is_empty());
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub struct Proposal {
 #[derive(Debug, Default)]
 pub struct NamesInUse {
     /// The names that a rule matches exactly.
-    pub of_rules: BTreeSet<String>,
+    pub in_rules: BTreeSet<String>,
     /// The names that were already frequent some time ago.
     pub established: BTreeSet<String>,
     /// Whether the learned templates do not apply yet, so that the names which they match go on.
@@ -57,10 +57,10 @@ impl Proposal {
             (Some(after) != before).then(|| (text.clone(), after))
         };
         let new = BTreeMap::from_iter(clusters.iter().filter_map(with_known));
-        let of_new = matcher_of(&new);
+        let new_matcher = matcher_of(&new);
         let learned = known.in_state(TemplateState::Learned).map(|(text, _)| text);
-        let superseded =
-            learned.filter(|text| !clusters.contains_key(*text) && of_new.find(text).is_some());
+        let superseded = learned
+            .filter(|text| !clusters.contains_key(*text) && new_matcher.find(text).is_some());
         Proposal { superseded: superseded.cloned().collect(), new }
     }
 
@@ -77,28 +77,28 @@ impl Proposal {
         mut free_bytes: usize,
         now_ms: i64,
     ) -> TemplateChanges {
-        let of_known = TemplateMatcher::new(known, !in_use.is_only_proposed);
+        let known_matcher = TemplateMatcher::new(known, !in_use.is_only_proposed);
         // A template that a rule names keeps its spans, and a name in use is kept in any case.
         self.new.retain(|text, _| {
             let is_in_use = in_use.has(text);
-            let general = of_known.find(text).filter(|general| general != text);
+            let general = known_matcher.find(text).filter(|general| general != text);
             general
-                .map_or(text.contains(WILDCARD) || !is_in_use, |of| !in_use.of_rules.contains(of))
+                .map_or(text.contains(WILDCARD) || !is_in_use, |of| !in_use.in_rules.contains(of))
         });
-        let of_new = matcher_of(&self.new);
+        let new_matcher = matcher_of(&self.new);
         // With the first template, `http.route` begins to rename spans too.
         let is_first = if known.has_learned() { in_use.is_only_proposed } else { !self.is_empty() };
         let is_at_risk = |name: &&String| {
-            of_known.find(name).is_none() && (is_first || of_new.find(name).is_some())
+            known_matcher.find(name).is_none() && (is_first || new_matcher.find(name).is_some())
         };
-        let kept = in_use.of_rules.iter().chain(in_use.established.iter().filter(is_at_risk));
+        let kept = in_use.in_rules.iter().chain(in_use.established.iter().filter(is_at_risk));
         let kept = kept
             .filter(|name| !known.by_text.contains_key(*name) && !self.new.contains_key(*name))
             .map(|name| (name, TemplateState::Kept, 0));
 
         let mut special_cases = BTreeMap::<&str, Vec<&String>>::new();
         for text in self.superseded.iter().filter(|text| !in_use.has(text)) {
-            if let Some(general) = of_new.find(text) {
+            if let Some(general) = new_matcher.find(text) {
                 special_cases.entry(general).or_default().push(text);
             }
         }
@@ -129,7 +129,7 @@ impl Proposal {
 
 impl NamesInUse {
     fn has(&self, name: &str) -> bool {
-        self.of_rules.contains(name) || self.established.contains(name)
+        self.in_rules.contains(name) || self.established.contains(name)
     }
 }
 

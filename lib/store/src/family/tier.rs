@@ -47,7 +47,7 @@ pub(crate) type CutoffsByTenant = BTreeMap<Tenant, RetentionCutoffs>;
 impl Tier {
     pub(crate) const ALL: [Tier; 3] = [Tier::Raw, Tier::Minutes, Tier::Hours];
 
-    pub(crate) fn of_tag(tag: u8) -> Option<Self> {
+    pub(crate) fn from_tag(tag: u8) -> Option<Self> {
         Tier::ALL.into_iter().find(|tier| *tier as u8 == tag)
     }
 

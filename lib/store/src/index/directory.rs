@@ -67,7 +67,7 @@ impl Directory {
 
     /// The term rows that contain values of a field.
     pub(crate) fn rows_of(&self, field: &str) -> Range<u32> {
-        self.rows_in(&TermRange::of_values(field))
+        self.rows_in(&TermRange::for_values(field))
     }
 
     pub(super) fn rows_in(&self, terms: &TermRange) -> Range<u32> {

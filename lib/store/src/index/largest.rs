@@ -20,7 +20,7 @@ pub(crate) fn largest<R: AsRef<[u8]>>(
     let mut largest = BinaryHeap::new();
     for (number, row) in row::numbered(directory.rows_of(field), rows)? {
         let row = TermRow::decode(number, row)?;
-        row.each(&TermRange::of_values(field), |value, number| {
+        row.each(&TermRange::for_values(field), |value, number| {
             largest.push((Reverse(row.ordinals(number)?.len()), value.to_owned()));
             if largest.len() > most {
                 largest.pop();

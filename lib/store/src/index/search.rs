@@ -39,11 +39,11 @@ impl<'a> Search<'a> {
             let fields = directory.fields().iter().filter(|field| carries(&field.name));
             (*matcher, Vec::from_iter(fields))
         });
-        Self::of_fields(directory, with_fields)
+        Self::from_fields(directory, with_fields)
     }
 
     /// The same for matchers that come with the fields that may carry their labels.
-    pub(crate) fn of_fields<'d>(
+    pub(crate) fn from_fields<'d>(
         directory: &Directory,
         matchers: impl Iterator<Item = (&'a Matcher, Vec<&'d Field>)>,
     ) -> Option<Self> {

@@ -40,7 +40,7 @@ impl TermRange {
     }
 
     /// All values of a field but the empty one.
-    pub(super) fn of_values(field: &str) -> Self {
+    pub(super) fn for_values(field: &str) -> Self {
         let from = key(field, b"\0");
         TermRange { to: after_prefix(&key(field, b"")), from }
     }

@@ -50,10 +50,10 @@ impl<'a> TermRowBuilder<'a> {
             next = ordinal + 1;
         }
         if !lacking.is_empty() {
-            self.push(field, "", Ordinals::of_bitmap(lacking));
+            self.push(field, "", Ordinals::from_bitmap(lacking));
         }
         for (value, ordinals) in values {
-            self.push(field, value, Ordinals::of_sorted(ordinals));
+            self.push(field, value, Ordinals::from_sorted(ordinals));
         }
     }
 
@@ -172,7 +172,7 @@ impl TermRow {
 }
 
 impl Ordinals {
-    fn of_sorted(ordinals: &[u32]) -> Self {
+    fn from_sorted(ordinals: &[u32]) -> Self {
         if let [one] = ordinals {
             return Ordinals::One(*one);
         }
@@ -180,7 +180,7 @@ impl Ordinals {
         Ordinals::Many(bitmap.expect("ordinals ascend"))
     }
 
-    fn of_bitmap(bitmap: RoaringBitmap) -> Self {
+    fn from_bitmap(bitmap: RoaringBitmap) -> Self {
         bitmap.min().filter(|_| bitmap.len() == 1).map_or(Ordinals::Many(bitmap), Ordinals::One)
     }
 

@@ -20,14 +20,14 @@ pub(crate) struct TermScan {
 
 impl TermScan {
     /// All values of a field, including the empty one.
-    pub(crate) fn of_field(directory: &Directory, field: &str) -> Self {
+    pub(crate) fn for_field(directory: &Directory, field: &str) -> Self {
         let from = term::key(field, b"");
         Self::new(directory, TermRange { to: after_prefix(&from), from })
     }
 
     /// The values of a field that are not empty, and that sort before `bound` if there is one.
-    pub(crate) fn of_values(directory: &Directory, field: &str, bound: Option<&str>) -> Self {
-        let mut terms = TermRange::of_values(field);
+    pub(crate) fn for_values(directory: &Directory, field: &str, bound: Option<&str>) -> Self {
+        let mut terms = TermRange::for_values(field);
         if let Some(bound) = bound {
             terms.to = term::key(field, bound.as_bytes());
         }
@@ -35,7 +35,7 @@ impl TermScan {
     }
 
     /// The empty value of a field, which the series without that field have.
-    pub(crate) fn of_absence(directory: &Directory, field: &str) -> Self {
+    pub(crate) fn for_absence(directory: &Directory, field: &str) -> Self {
         let empty = ValuePrefix { start: Vec::new(), is_exact: true };
         Self::new(directory, TermRange::of(field, &empty))
     }

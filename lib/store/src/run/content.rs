@@ -157,7 +157,7 @@ impl Content {
                 let kind = SeriesKind::decode(r)?;
                 let tier = match r.u8()? {
                     EXPIRED => None,
-                    tag => Some(Tier::of_tag(tag).ok_or(DecodeError::Bad("run: tier"))?),
+                    tag => Some(Tier::from_tag(tag).ok_or(DecodeError::Bad("run: tier"))?),
                 };
                 Content::Deltas { kind, tier, layout: LayoutId(u64::from_le_bytes(r.fixed()?)) }
             }
@@ -175,7 +175,7 @@ impl SeriesKind {
     pub(crate) const ALL: [SeriesKind; 3] =
         [SeriesKind::Groups, SeriesKind::Series, SeriesKind::Aggregates];
 
-    pub(crate) fn of_group(id: GroupId) -> Self {
+    pub(crate) fn for_group(id: GroupId) -> Self {
         if id.is_aggregate() { SeriesKind::Aggregates } else { SeriesKind::Groups }
     }
 

@@ -48,8 +48,8 @@ fn members() -> DeltaSet {
         delta.observe(&layout, 1_000_000);
         let id = group.id(&tenant);
         let windows = BTreeMap::from([(WindowEnd(NOON_MS), delta)]);
-        let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
-        of_layout.add(id, GroupContent { group, windows });
+        let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
+        layout_content.add(id, GroupContent { group, windows });
     }
     content
 }
@@ -57,8 +57,8 @@ fn members() -> DeltaSet {
 /// What a shard holds that has the aggregates, but none of their members.
 fn only_aggregates() -> DeltaSet {
     let mut content = members().with_aggregates();
-    for of_layout in content.tenant(&Tenant::default()).layouts.values_mut() {
-        of_layout.groups.retain(|_, content| content.group.family.is_aggregate());
+    for layout_content in content.tenant(&Tenant::default()).layouts.values_mut() {
+        layout_content.groups.retain(|_, content| content.group.family.is_aggregate());
     }
     content
 }
@@ -204,8 +204,8 @@ async fn after_delete(content: &DeltaSet, matchers: &[Matcher]) -> (String, Stri
     });
     let services = services.collect();
     let left = view.content().await.expect("it can be read");
-    let layouts = left.tenants.values().flat_map(|of_tenant| of_tenant.layouts.values());
-    let groups = layouts.flat_map(|of_layout| of_layout.groups.values());
+    let layouts = left.tenants.values().flat_map(|tenant_content| tenant_content.layouts.values());
+    let groups = layouts.flat_map(|layout_content| layout_content.groups.values());
     (names(groups.map(|content| &content.group)), services)
 }
 

@@ -47,7 +47,7 @@ fn series(number: u8) -> Labels {
 fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
     let tenant = Tenant::default();
     let mut content = DeltaSet::default();
-    let of_tenant = content.tenant(&tenant);
+    let tenant_content = content.tenant(&tenant);
     // One group that every commit touches, so that there is always something to compact.
     for &(layout, number, partition, minute, duration_ns) in spans.iter().chain(&[(0, 9, 0, 1, 5)])
     {
@@ -55,7 +55,7 @@ fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
         let group = group(number);
         let id = group.id(&tenant);
         let empty = GroupContent { group, windows: BTreeMap::new() };
-        let of_layout = of_tenant.layout(layout.id(), layout);
+        let of_layout = tenant_content.layout(layout.id(), layout);
         let of_group = of_layout.groups.entry(id).or_insert(empty);
         let end = WindowEnd(partition * PARTITION_MS + minute * 60_000);
         let delta = of_group.windows.entry(end).or_default();
@@ -63,7 +63,7 @@ fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
     }
     for &(number, partition, second, value) in samples {
         let time_ms = partition * PARTITION_MS + second * 1000;
-        of_tenant.sample(&tenant, series(number), time_ms, value.into());
+        tenant_content.sample(&tenant, series(number), time_ms, value.into());
     }
     content
 }
@@ -124,11 +124,11 @@ async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<
 
 /// Computes the expected read results from the merged batches.
 fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
-    let of_tenant = &content.tenants[&Tenant::default()];
+    let tenant_content = &content.tenants[&Tenant::default()];
     let of = |id: &GroupId| {
         let mut openings = Vec::new();
         let mut windows = Vec::new();
-        let held = of_tenant
+        let held = tenant_content
             .layouts
             .values()
             .filter_map(|of_layout| Some((&of_layout.layout, of_layout.groups.get(id)?)));

@@ -24,13 +24,13 @@ const DAYS: u32 = 40;
 fn day(day: u32) -> DeltaSet {
     let mut content = DeltaSet::default();
     let tenant = Tenant::default();
-    let of_tenant = content.tenant(&tenant);
+    let tenant_content = content.tenant(&tenant);
     for series in 0..SERIES {
         let labels = Labels::from_pairs([("__name__", format!("m{series}"))]);
         for minute in (0..1440).step_by(10) {
             let time_ms = i64::from(day) * DAY_MS + minute * 60_000;
             let noise = (f64::from(series) * 1440.0 + minute as f64 + f64::from(day)).sin();
-            of_tenant.sample(&tenant, labels.clone(), time_ms, noise);
+            tenant_content.sample(&tenant, labels.clone(), time_ms, noise);
         }
     }
     content

@@ -88,9 +88,9 @@ fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
         let mut delta = Delta::default();
         delta.observe(&layout, 5_000_000);
         let windows = BTreeMap::from([(WindowEnd(noon), delta)]);
-        let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
+        let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
         let id: GroupId = group(*number).id(&tenant);
-        of_layout.groups.insert(id, GroupContent { group: group(*number), windows });
+        layout_content.groups.insert(id, GroupContent { group: group(*number), windows });
         let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
         let points = BTreeMap::from([(noon, SampleValue::Float(0))]);
         let id = SeriesId::of(&tenant, &labels);

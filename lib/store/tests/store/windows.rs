@@ -140,8 +140,8 @@ fn content(burst: &Burst) -> DeltaSet {
     }
     let group = group(burst.group);
     let mut content = DeltaSet::default();
-    let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
-    of_layout.groups.insert(group.id(&tenant), GroupContent { group, windows });
+    let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
+    layout_content.groups.insert(group.id(&tenant), GroupContent { group, windows });
     content
 }
 

@@ -41,11 +41,11 @@ impl SegmentUsage {
     pub(super) fn take_runs(&mut self, mut records: u64) -> Vec<(StreamId, Range<Index>)> {
         let mut taken = Vec::new();
         while records > 0
-            && let Some(mut of_stream) = self.runs.first_entry()
+            && let Some(mut stream_runs) = self.runs.first_entry()
         {
-            let stream = *of_stream.key();
-            let Some(run) = of_stream.get_mut().last_mut() else {
-                of_stream.remove();
+            let stream = *stream_runs.key();
+            let Some(run) = stream_runs.get_mut().last_mut() else {
+                stream_runs.remove();
                 continue;
             };
             let until = Index(run.end.0.min(run.start.0.saturating_add(records)));
@@ -53,7 +53,7 @@ impl SegmentUsage {
             taken.push((stream, run.start..until));
             run.start = until;
             if run.is_empty() {
-                of_stream.get_mut().pop();
+                stream_runs.get_mut().pop();
             }
         }
         taken
@@ -97,7 +97,7 @@ impl Segments {
         self.0.get(self.index_of(position)?)
     }
 
-    fn of_mut(&mut self, position: Position) -> Option<&mut SegmentUsage> {
+    fn usage_mut(&mut self, position: Position) -> Option<&mut SegmentUsage> {
         let at = self.index_of(position)?;
         self.0.get_mut(at)
     }
@@ -107,13 +107,13 @@ impl Segments {
     }
 
     pub(super) fn has_table(&mut self, position: Position) {
-        if let Some(segment) = self.of_mut(position) {
+        if let Some(segment) = self.usage_mut(position) {
             segment.has_table = true;
         }
     }
 
     pub(super) fn add_live(&mut self, stream: StreamId, index: Index, location: RecordLocation) {
-        if let Some(segment) = self.of_mut(location.position) {
+        if let Some(segment) = self.usage_mut(location.position) {
             segment.live_records += 1;
             segment.live_bytes += location.size();
             segment.note_run(stream, index..index.next());
@@ -124,7 +124,7 @@ impl Segments {
         if location.is_lost() {
             return;
         }
-        if let Some(segment) = self.of_mut(location.position) {
+        if let Some(segment) = self.usage_mut(location.position) {
             segment.live_records -= 1;
             segment.live_bytes -= location.size();
         }
@@ -156,7 +156,7 @@ impl Segments {
     }
 
     pub(super) fn segment_mut(&mut self, first: Position) -> Option<&mut SegmentUsage> {
-        self.of_mut(first).filter(|segment| segment.first == first)
+        self.usage_mut(first).filter(|segment| segment.first == first)
     }
 
     /// The number of segments before the oldest table to keep. Only these can be removed.

@@ -87,16 +87,16 @@ pub struct Budgets {
 impl Budgets {
     pub fn new(config: &Config, role: Role, machine: Machine) -> Self {
         let total_bytes = config.memory.bytes(role, machine);
-        let of_role = |core: usize, edge: usize| if role == Role::Core { core } else { edge };
+        let by_role = |core: usize, edge: usize| if role == Role::Core { core } else { edge };
         let queries = overridden(config.query.memory, total_bytes / 4).min(total_bytes / 2);
-        let queries_bytes = of_role(queries, 0);
+        let queries_bytes = by_role(queries, 0);
         let hard_limit_bytes = total_bytes - queries_bytes;
-        let of_flushes = (hard_limit_bytes / 8).max(256 * MIB).min(hard_limit_bytes / 4);
-        let soft_limit_bytes = hard_limit_bytes - of_flushes;
-        let base = of_role(CORE_BASE_BYTES, EDGE_BASE_BYTES);
+        let flush_bytes = (hard_limit_bytes / 8).max(256 * MIB).min(hard_limit_bytes / 4);
+        let soft_limit_bytes = hard_limit_bytes - flush_bytes;
+        let base = by_role(CORE_BASE_BYTES, EDGE_BASE_BYTES);
         let pool = soft_limit_bytes.saturating_sub(base).max(soft_limit_bytes / 4);
 
-        let groups_bytes = of_role(pool / 4, pool / 2);
+        let groups_bytes = by_role(pool / 4, pool / 2);
         let groups = match usize::try_from(config.edge.label_sets.limit) {
             Ok(0) | Err(_) => (groups_bytes / GROUP_BYTES).min(MAX_GROUPS),
             Ok(limit) => limit,
@@ -105,7 +105,7 @@ impl Budgets {
         // A restart applies the log of the head again, so a larger head would delay it.
         let head = overridden(config.store.head_size, (pool / 12).clamp(8 * MIB, GIB));
         let head = head.min((pool / 4).max(8 * MIB));
-        let store_cpus = of_role(machine.cpus, 0);
+        let store_cpus = by_role(machine.cpus, 0);
         let threads = |cpus_for_each: usize, bytes_for_each: usize| {
             (store_cpus / cpus_for_each).min(pool / bytes_for_each)
         };
@@ -120,19 +120,19 @@ impl Budgets {
             incidents_bytes: (queries_bytes / 2).min(768 * MIB),
             groups_bytes,
             groups,
-            dedup_bytes: of_role(pool / 32, pool / 16).clamp(8 * MIB, GIB),
-            known_series_bytes: of_role(pool / 48, pool / 16),
-            sampling_bytes: of_role(pool / 16, pool / 8).max(8 * MIB),
+            dedup_bytes: by_role(pool / 32, pool / 16).clamp(8 * MIB, GIB),
+            known_series_bytes: by_role(pool / 48, pool / 16),
+            sampling_bytes: by_role(pool / 16, pool / 8).max(8 * MIB),
             bodies_bytes: (pool / 32)
                 .clamp(128 * MIB, 512 * MIB)
                 .max(2 * config.receivers.max_request_size.in_memory()),
             flow_control_bytes: (max_connections * MIN_FLOW_CONTROL_BYTES).max(64 * MIB),
-            head_bytes: of_role(head, 0),
-            index_cache_bytes: of_role((pool / 16).clamp(4 * MIB, GIB), 0),
-            active_series_bytes: of_role(pool / 16, 0),
+            head_bytes: by_role(head, 0),
+            index_cache_bytes: by_role((pool / 16).clamp(4 * MIB, GIB), 0),
+            active_series_bytes: by_role(pool / 16, 0),
             // Beyond this size, the kernel's page cache holds the same blocks compressed.
-            block_cache_bytes: of_role((pool / 8).clamp(8 * MIB, 4 * GIB), 0),
-            write_buffer_bytes: of_role((pool / 32).clamp(8 * MIB, 256 * MIB), 0),
+            block_cache_bytes: by_role((pool / 8).clamp(8 * MIB, 4 * GIB), 0),
+            write_buffer_bytes: by_role((pool / 32).clamp(8 * MIB, 256 * MIB), 0),
             open_files_per_shard: (open_tables / shards).clamp(MIN_OPEN_FILES, 512),
             shard_writers: threads(2, 512 * MIB).clamp(2, 8),
             flush_threads: threads(4, GIB).clamp(1, 4),

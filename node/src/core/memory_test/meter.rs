@@ -41,7 +41,7 @@ pub(super) struct Peaks {
     uncharged: usize,
     /// The part of it that is still allocated at the end.
     kept: usize,
-    of_queries: usize,
+    in_queries: usize,
 }
 
 /// The requests that took more memory than they may.
@@ -66,7 +66,7 @@ pub(super) async fn measure<T>(request: impl Future<Output = T>) -> (T, Peaks) {
     IS_MEASURING.store(false, Relaxed);
     let uncharged = UNCHARGED_PEAK.load(Relaxed).saturating_sub(before);
     let kept = uncharged_bytes().saturating_sub(before);
-    (outcome, Peaks { before, uncharged, kept, of_queries: QUERIES_PEAK.load(Relaxed) })
+    (outcome, Peaks { before, uncharged, kept, in_queries: QUERIES_PEAK.load(Relaxed) })
 }
 
 impl Peaks {
@@ -102,12 +102,12 @@ impl Findings {
             "{request}: {} KiB are not charged, of {} KiB that may be, and queries have {} KiB",
             peaks.uncharged >> 10,
             limit_bytes >> 10,
-            peaks.of_queries >> 10,
+            peaks.in_queries >> 10,
         );
         println!("{line}");
         self.attempts += 1;
         if peaks.exceeds_allowance(extra_bytes)
-            || peaks.of_queries > QUERY_MEMORY_BYTES + ALLOWANCE_BYTES
+            || peaks.in_queries > QUERY_MEMORY_BYTES + ALLOWANCE_BYTES
         {
             // Memory that stays, as in a cache, would not show again.
             if self.attempts < ATTEMPTS && peaks.kept <= limit_bytes {
@@ -172,7 +172,7 @@ async fn memory_that_is_freed_before_the_response_is_found() {
         return;
     }
     let ((), peaks) = measure(async { drop(std::hint::black_box(vec![1u8; 8 * MIB])) }).await;
-    assert!(peaks.uncharged > 7 * MIB && peaks.of_queries == 0);
+    assert!(peaks.uncharged > 7 * MIB && peaks.in_queries == 0);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 //! buckets are exact.
 
 use crate::invariants::{AllowedLosses, Violation, violated};
-use crate::oracle::{Marker, Oracle, Tally, of_regions};
+use crate::oracle::{Marker, Oracle, Tally, in_regions};
 
 const NAME: &str = "exactly once";
 
@@ -13,7 +13,7 @@ pub(crate) fn exactly_once(
     oracle: &Oracle,
     allowed_losses: &AllowedLosses,
 ) -> Result<Tally, Violation> {
-    let held = &of_regions(held, |region| allowed_losses.is_intact(region));
+    let held = &in_regions(held, |region| allowed_losses.is_intact(region));
     let there = held.spans_by_group();
     for marker in oracle.markers().filter(|marker| allowed_losses.is_intact(&marker.series.region))
     {
@@ -26,7 +26,7 @@ pub(crate) fn exactly_once(
             );
         }
     }
-    let exact = of_regions(&oracle.exact_tally(held), |region| allowed_losses.is_intact(region));
+    let exact = in_regions(&oracle.exact_tally(held), |region| allowed_losses.is_intact(region));
     match held.falls_short_of(&exact).or_else(|| exact.falls_short_of(held)) {
         None => Ok(exact),
         Some(what) => violated(NAME, format!("a request counts in part: {what}")),

@@ -65,10 +65,10 @@ fn missing(core: &CoreHandle, healed: &Healed) -> Option<String> {
             ));
         }
         let wanted = healed.complete_to_ms;
-        if completeness.of_awaited(is_awaited).is_none_or(|complete| complete < wanted) {
+        if completeness.for_awaited_edges(is_awaited).is_none_or(|complete| complete < wanted) {
             return Some(format!(
                 "shard {shard} is complete to {:?}, not {wanted}",
-                completeness.of_awaited(is_awaited)
+                completeness.for_awaited_edges(is_awaited)
             ));
         }
     }

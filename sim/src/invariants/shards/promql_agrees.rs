@@ -10,7 +10,7 @@ use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 
 use crate::invariants::{Violation, violated};
-use crate::oracle::{OF_INSTANCE, OF_TOKENS, Tally, of_call};
+use crate::oracle::{OF_INSTANCE, OF_TOKENS, Tally, call_name};
 
 const NAME: &str = "PromQL agrees with the clients";
 const LABELS: &str = "service_name, span_name, instance, peer, span_kind, status_code, region";
@@ -80,7 +80,7 @@ async fn answer(
             service: label("service_name"),
             span_name: match (sample.labels.get("span_name"), sample.labels.get("instance")) {
                 (Some(name), _) => {
-                    sample.labels.get("peer").map_or(name.into(), |peer| of_call(name, peer))
+                    sample.labels.get("peer").map_or(name.into(), |peer| call_name(name, peer))
                 }
                 (None, Some(instance)) => format!("{OF_INSTANCE}{instance}"),
                 (None, None) => OF_TOKENS.into(),

@@ -5,14 +5,14 @@ use anyhow::Context;
 /// The unit of `utime` and `stime`, which is the same on every Linux.
 const TICKS_A_SECOND: f64 = 100.0;
 
-pub fn of_process() -> anyhow::Result<f64> {
+pub fn process_seconds() -> anyhow::Result<f64> {
     seconds("/proc/self/stat")
 }
 
 /// The CPU seconds of all threads but the calling one. A runtime's tasks run on its workers, never
 /// on the thread that waits for them in `block_on`.
-pub fn of_other_threads() -> anyhow::Result<f64> {
-    Ok(of_process()? - seconds("/proc/thread-self/stat")?)
+pub fn other_threads_seconds() -> anyhow::Result<f64> {
+    Ok(process_seconds()? - seconds("/proc/thread-self/stat")?)
 }
 
 fn seconds(path: &str) -> anyhow::Result<f64> {

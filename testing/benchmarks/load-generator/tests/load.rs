@@ -152,7 +152,7 @@ fn check(receiver: &Receiver, report: &Report) {
             for span in of.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 *services.entry(service.clone()).or_default() += 1;
                 let ns = span.end_time_unix_nano - span.start_time_unix_nano;
-                sum_us += tributary_oracle::Delta::of_span(ns).sum_us;
+                sum_us += tributary_oracle::Delta::from_duration(ns).sum_us;
                 assert!(ids.insert(span.span_id), "a span came twice");
             }
         }

@@ -69,13 +69,13 @@ impl fmt::Display for Difference {
 pub(super) fn compare(acked: &Tally, answers: &Answers, groups: &Groups) -> Verdict {
     let mut verdict = Verdict::default();
     for group in (0..Groups::COUNT).map(GroupId) {
-        of_group(acked, answers, group, groups, &mut verdict);
+        compare_group(acked, answers, group, groups, &mut verdict);
     }
     verdict.differences.sort_by_key(|difference| difference.window);
     verdict
 }
 
-fn of_group(
+fn compare_group(
     acked: &Tally,
     answers: &Answers,
     group: GroupId,
@@ -145,7 +145,7 @@ mod tests {
     fn tally(spans: &[(i64, u64)]) -> Tally {
         let mut tally = Tally::default();
         for (end, ns) in spans {
-            tally.add(GROUP, WindowEnd(*end), &Delta::of_span(*ns));
+            tally.add(GROUP, WindowEnd(*end), &Delta::from_duration(*ns));
         }
         tally
     }

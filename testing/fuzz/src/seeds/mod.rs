@@ -50,7 +50,7 @@ pub fn all() -> anyhow::Result<Vec<OfTarget>> {
 
 /// Returns a request with `spans` spans in `groups` groups.
 pub(crate) fn request(spans: usize, groups: usize, seed: u64) -> Vec<u8> {
-    of_shape(&Shape::of(spans, groups), seed, NOW_NS)
+    shaped_request(&Shape::of(spans, groups), seed, NOW_NS)
 }
 
 fn requests() -> Vec<Vec<u8>> {
@@ -60,12 +60,12 @@ fn requests() -> Vec<Vec<u8>> {
         request(1, 2, 2),
         request(3, 6, 3),
         request(9, 4, 4),
-        of_shape(&Shape { shuffled: true, ..of.clone() }, 5, NOW_NS),
-        of_shape(&Shape { distinct_values: true, ..of.clone() }, 6, NOW_NS),
-        of_shape(&Shape { spans_per_resource: 1, instances: 2, ..of.clone() }, 7, NOW_NS),
+        shaped_request(&Shape { shuffled: true, ..of.clone() }, 5, NOW_NS),
+        shaped_request(&Shape { distinct_values: true, ..of.clone() }, 6, NOW_NS),
+        shaped_request(&Shape { spans_per_resource: 1, instances: 2, ..of.clone() }, 7, NOW_NS),
         calls_to_models(),
-        of_shape(&of, 8, NOW_NS - 40 * DAY_NS),
-        of_shape(&of, 9, NOW_NS + DAY_NS),
+        shaped_request(&of, 8, NOW_NS - 40 * DAY_NS),
+        shaped_request(&of, 9, NOW_NS + DAY_NS),
     ]
 }
 
@@ -91,7 +91,7 @@ fn calls_to_models() -> Vec<u8> {
     request.encode_to_vec()
 }
 
-fn of_shape(shape: &Shape, seed: u64, end_ns: u64) -> Vec<u8> {
+fn shaped_request(shape: &Shape, seed: u64, end_ns: u64) -> Vec<u8> {
     let mut batch = spans::requests(shape, seed, 1, end_ns, 0).expect("a shape as it may be");
     batch.bodies.remove(0)
 }

@@ -73,7 +73,7 @@ def result(client, expr, period):
     return answers.over_range(client, expr, *period, STEP) | answers.instant(client, expr, period[1] - STEP // 2)
 
 
-def of_each(over, read):
+def results_with_tenant_labels(over, read):
     """The results of `a` and of `b`, each with its tenant as a label."""
     return {
         (labels(dict(series) | {TENANT: tenant}), at): value
@@ -127,7 +127,7 @@ def test_quantiles_equal_those_of_one_tenant_with_all_data(over, period, histogr
     ],
 )
 def test_result_that_keeps_the_label_has_the_series_of_each_tenant(over, period, expr):
-    expected = of_each(over, lambda client: result(client, expr, period))
+    expected = results_with_tenant_labels(over, lambda client: result(client, expr, period))
     answers.assert_equal(result(over("b|a|b"), expr, period), expected, expr)
 
 
@@ -163,7 +163,7 @@ def test_exemplars_name_their_tenant(over, period, metric):
         found = answers.exemplars(client, metric, *period)
         return {(tuple(sorted(series)), at): value for (series, at), value in found.items()}
 
-    answers.assert_equal(read(over("a|b")), of_each(over, read), metric)
+    answers.assert_equal(read(over("a|b")), results_with_tenant_labels(over, read), metric)
 
 
 def test_cached_response_is_shared_only_for_the_same_tenants(over):

@@ -12,10 +12,10 @@ use crate::otlp::{encode_traces, integer, resource_spans, status, text};
 pub fn request(company: &Company, mut spans: Vec<Span>) -> Vec<u8> {
     spans.sort_by_key(|span| span.instance);
     let by_pod = spans.chunk_by(|a, b| a.instance == b.instance);
-    encode_traces(by_pod.map(|spans| of_pod(company, spans)))
+    encode_traces(by_pod.map(|spans| pod_spans(company, spans)))
 }
 
-fn of_pod(company: &Company, spans: &[Span]) -> ResourceSpans {
+fn pod_spans(company: &Company, spans: &[Span]) -> ResourceSpans {
     let instance = spans[0].instance;
     let attributes = [
         text("service.name", &service_name(instance.service)),

@@ -80,7 +80,7 @@ impl ManyToOne {
             row.set(0, step, self.op.apply(left, right, false)?);
         }
         let mut labels = self.many.labels[many].clone();
-        if !self.op.of_floats.keeps_name() {
+        if !self.op.elementwise.keeps_name() {
             drop_metadata(&mut labels);
         }
         for name in &self.included {

@@ -54,7 +54,7 @@ impl VectorMatch {
         for ((value, present), (&other, &other_present)) in
             cells.zip(others.iter().zip(others_present))
         {
-            let result = self.op.of_floats.apply(*value, other, *value);
+            let result = self.op.elementwise.apply(*value, other, *value);
             *present &= other_present && result.is_some();
             *value = result.unwrap_or_default();
         }
@@ -150,7 +150,7 @@ impl Operator for VectorMatch {
         }
         let mut frame = self.left;
         for labels in &mut frame.labels {
-            if !self.op.of_floats.keeps_name() {
+            if !self.op.elementwise.keeps_name() {
                 drop_metadata(labels);
             }
             match &self.matching {

@@ -45,7 +45,7 @@ impl Operator for WithScalar {
         };
         // Absent cells are computed too, which is cheaper than checking for them.
         let cells = values.iter_mut().zip(present).zip(&self.scalar);
-        match self.op.of_floats {
+        match self.op.elementwise {
             Elementwise::Undefined => {}
             Elementwise::Compute(f) => cells.for_each(|((value, _), &scalar)| {
                 let (left, right) = sides(*value, scalar);
@@ -65,8 +65,11 @@ impl Operator for WithScalar {
     }
 
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
-        let frame =
-            if self.op.of_floats.keeps_name() { self.frame } else { self.frame.without_names()? };
+        let frame = if self.op.elementwise.keeps_name() {
+            self.frame
+        } else {
+            self.frame.without_names()?
+        };
         self.op.finish(notes);
         Ok(Operand::Vector(frame))
     }

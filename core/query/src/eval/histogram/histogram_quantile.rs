@@ -82,7 +82,7 @@ impl HistogramQuantile {
         Self::of(function, buckets.columns, histograms, not_buckets, meter)
     }
 
-    pub(crate) fn of_histograms(
+    pub(crate) fn from_histograms(
         function: HistogramFunction,
         histograms: Histograms,
         meter: &Meter,

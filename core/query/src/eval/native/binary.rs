@@ -12,7 +12,7 @@ use crate::plan::{Arithmetic, BinaryOp, Comparison};
 
 pub(crate) struct CellOperation {
     /// The operation on two floats.
-    pub(crate) of_floats: Elementwise,
+    pub(crate) elementwise: Elementwise,
     op: BinaryOp,
     meter: Meter,
     notes: Annotations,
@@ -26,7 +26,7 @@ pub(crate) struct CellOperation {
 impl CellOperation {
     pub(crate) fn new(op: BinaryOp, to_bool: bool, meter: &Meter) -> Self {
         CellOperation {
-            of_floats: Elementwise::new(op, to_bool),
+            elementwise: Elementwise::new(op, to_bool),
             op,
             meter: meter.clone(),
             notes: Default::default(),
@@ -35,7 +35,7 @@ impl CellOperation {
         }
     }
 
-    /// Whether [`Self::of_floats`] is all that these cells need.
+    /// Whether [`Self::elementwise`] is all that these cells need.
     pub(crate) fn is_plain_for(&self, columns: &Columns) -> bool {
         columns.natives().is_empty() && !matches!(self.op, BinaryOp::Trim(_))
     }
@@ -51,7 +51,7 @@ impl CellOperation {
         match (left, right) {
             (&Cell::Float(left), &Cell::Float(right)) if !matches!(self.op, BinaryOp::Trim(_)) => {
                 Ok(self
-                    .of_floats
+                    .elementwise
                     .apply(left, right, if keeps_right { right } else { left })
                     .map(Cell::Float))
             }
@@ -111,7 +111,7 @@ impl CellOperation {
                 Histogram(other),
             ) => {
                 let holds = one.has_same_values(other) == (op == Comparison::Equal);
-                let is_test = matches!(self.of_floats, Elementwise::Test(_));
+                let is_test = matches!(self.elementwise, Elementwise::Test(_));
                 return Ok(if is_test {
                     Some(Float(truth(holds)))
                 } else {

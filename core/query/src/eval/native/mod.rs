@@ -2,7 +2,7 @@
 
 pub(super) mod binary;
 pub(super) mod estimates;
-pub(super) mod of_histograms;
+pub(super) mod histogram_functions;
 pub(super) mod ranges;
 pub(super) mod sum;
 mod trim;

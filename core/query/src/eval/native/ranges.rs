@@ -63,7 +63,7 @@ impl NativeRanges {
     }
 
     /// Computes the function of a range that has at least one sample.
-    fn of_range(&mut self, window: SampleRange, step: usize) -> Result<Option<Cell>, Error> {
+    fn compute_range(&mut self, window: SampleRange, step: usize) -> Result<Option<Cell>, Error> {
         use RangeFunction::{
             Average, Changes, Count, First, InstantDelta, InstantRate, Last, Present, Resets, Sum,
         };
@@ -93,12 +93,12 @@ impl NativeRanges {
                 step,
             ),
             _ if function.is_extrapolated() => self.change(window, step),
-            _ => Ok(self.of_floats(window, step).map(Cell::Float)),
+            _ => Ok(self.compute_floats(window, step).map(Cell::Float)),
         }
     }
 
     /// Computes the function of the floats in a range.
-    fn of_floats(&mut self, window: SampleRange, step: usize) -> Option<f64> {
+    fn compute_floats(&mut self, window: SampleRange, step: usize) -> Option<f64> {
         let CellSeries { metric, times, cells, .. } = &self.current;
         let float = |at: usize| {
             if let Cell::Float(value) = cells[at] { Some((times[at], value)) } else { None }
@@ -137,7 +137,7 @@ impl NativeRanges {
                 Cell::Float(_) => None,
             }));
         if histograms.is_empty() {
-            return Ok(self.of_floats(window, step).map(Cell::Float));
+            return Ok(self.compute_floats(window, step).map(Cell::Float));
         }
         if histograms.len() < samples.len() {
             self.notes.mixed_floats_and_histograms(Some(&series.metric));
@@ -148,7 +148,7 @@ impl NativeRanges {
         else {
             return Ok(None);
         };
-        let is_counter = function.of_counter() || function == RangeFunction::InstantRate;
+        let is_counter = function.expects_counter() || function == RangeFunction::InstantRate;
         let Some(change) = series.difference(&histograms, samples, is_counter, &mut self.notes)
         else {
             return Ok(None);
@@ -254,7 +254,7 @@ impl Operator for NativeRanges {
         if let Some(window) = window.filter(|window| window.from < window.until) {
             work +=
                 self.current.cells[window.from..window.until].iter().map(Cell::size).sum::<usize>();
-            let result = self.of_range(window, step)?;
+            let result = self.compute_range(window, step)?;
             self.out.set(row, step, result);
         }
         Ok(work)

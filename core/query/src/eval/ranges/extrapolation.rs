@@ -108,7 +108,7 @@ impl Extrapolation {
         values: &mut [f64],
         present: &mut [bool],
     ) {
-        let counter = self.function.of_counter();
+        let counter = self.function.expects_counter();
         if counter {
             self.resets.read(samples);
         }

@@ -22,7 +22,7 @@ pub(crate) struct Lookup {
     /// share it.
     latest: Vec<usize>,
     /// Whether the time of the sample is returned, in seconds, instead of its value.
-    of_times: bool,
+    returns_times: bool,
     out: Columns,
 }
 
@@ -30,12 +30,12 @@ impl Lookup {
     pub(crate) fn new(
         series: Arc<[Samples]>,
         ranges: SelectorRanges,
-        of_times: bool,
+        returns_times: bool,
         meter: &Meter,
     ) -> Result<Self, Error> {
         let out = Columns::absent(series.len(), ranges.steps.count(), meter)?;
         let order = by_shared_times(&series);
-        Ok(Lookup { series, ranges, order, latest: Vec::new(), of_times, out })
+        Ok(Lookup { series, ranges, order, latest: Vec::new(), returns_times, out })
     }
 }
 
@@ -56,7 +56,7 @@ impl Operator for Lookup {
         let (values, present) = self.out.row_mut(row);
         for (step, &at) in self.latest.iter().enumerate() {
             if at != NONE && !is_stale(series.values[at]) {
-                values[step] = if self.of_times {
+                values[step] = if self.returns_times {
                     series.times[at] as f64 / 1_000.0
                 } else {
                     series.values[at]
@@ -64,7 +64,7 @@ impl Operator for Lookup {
                 present[step] = true;
             }
         }
-        if !series.natives.is_empty() && !self.of_times {
+        if !series.natives.is_empty() && !self.returns_times {
             for (step, histogram) in self
                 .latest
                 .iter()
@@ -80,6 +80,6 @@ impl Operator for Lookup {
     fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {
         let labels = self.series.iter().map(|s| s.labels.clone()).collect();
         let frame = Frame { labels, columns: self.out };
-        Ok(Operand::Vector(if self.of_times { frame.without_names()? } else { frame }))
+        Ok(Operand::Vector(if self.returns_times { frame.without_names()? } else { frame }))
     }
 }

@@ -76,7 +76,7 @@ impl Operator for Rate {
         for (row, series) in self.series.iter().enumerate() {
             let name = series.labels.get(METRIC_NAME).unwrap_or_default();
             let counter = COUNTER_ENDINGS.iter().any(|ending| name.ends_with(ending));
-            if self.function.of_counter()
+            if self.function.expects_counter()
                 && !name.is_empty()
                 && !counter
                 && !self.out.is_empty_row(row)

@@ -17,7 +17,7 @@ fn export(labels: &[(&str, &str)], end_s: i64, part: HistogramPart) -> DeltaSet 
     let mut delta = Delta { count: SPAN_WEIGHT, spans: 1, ..Delta::default() };
     match part {
         HistogramPart::Total(total) => {
-            delta.sum = Amount::of_float(total).expect("valid").0 * u128::from(SPAN_WEIGHT);
+            delta.sum = Amount::from_float(total).expect("valid").0 * u128::from(SPAN_WEIGHT);
         }
         HistogramPart::Page(buckets) => {
             for (index, count) in buckets {

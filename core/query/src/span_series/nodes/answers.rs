@@ -175,7 +175,7 @@ pub(super) fn write_exemplars(set: &ExemplarSet) -> Kind {
     };
     let series = set.series.iter().map(|series| {
         let mut w = Writer::new();
-        for (time_ms, exemplar) in &series.of_samples {
+        for (time_ms, exemplar) in &series.sample_exemplars {
             w.signed(*time_ms);
             SampleValue::from(exemplar).encode(&mut w);
         }
@@ -205,14 +205,14 @@ pub(super) fn read_exemplars(answer: Kind, memory: &MemoryCheck) -> Result<Exemp
     let series = answer.series.into_iter().zip(labels).map(|(series, labels)| {
         let exemplars = series.exemplars.into_iter().map(exemplar).collect::<Result<_>>()?;
         let mut r = Reader::new(&series.of_samples);
-        let mut of_samples = Vec::new();
+        let mut sample_exemplars = Vec::new();
         while !r.is_empty() {
-            of_samples.push((
+            sample_exemplars.push((
                 r.signed()?,
                 SampleValue::decode(&mut r)?.exemplar().ok_or(Bad("exemplar"))?,
             ));
         }
-        Ok(SeriesExemplars { labels, exemplars, unit_ns: series.unit_ns, of_samples })
+        Ok(SeriesExemplars { labels, exemplars, unit_ns: series.unit_ns, sample_exemplars })
     });
     let series = series.collect::<Result<_>>()?;
     Ok(ExemplarSet { series, warnings: Vec::new(), infos: answer.infos })

@@ -130,7 +130,7 @@ fn answers_survive_a_round_trip() {
         Series { labels: labels("b"), complete_to: Some(7), ..of(vec![0.0, 1.0, 2.0]) },
         of(vec![0.5, f64::INFINITY, f64::NAN]),
         Series { times: Arc::from([3]), ..of(vec![-0.0]) },
-        Series::of_points(
+        Series::from_points(
             labels("h"),
             &[(1, 2.0.into()), (2, histogram.clone()), (3, histogram)],
             memory,
@@ -144,9 +144,9 @@ fn answers_survive_a_round_trip() {
 
     let ids = SpanIds { trace: [1; 16], span: [2; 8] };
     let exemplars = vec![Exemplar { duration_ns: 7, end_ms: -8, ids }; 2];
-    let of_samples = vec![(9, SampleExemplar { value: 0.5, labels: labels("e") })];
+    let sample_exemplars = vec![(9, SampleExemplar { value: 0.5, labels: labels("e") })];
     let series =
-        vec![SeriesExemplars { labels: labels("a"), exemplars, unit_ns: 1_000, of_samples }];
+        vec![SeriesExemplars { labels: labels("a"), exemplars, unit_ns: 1_000, sample_exemplars }];
     let set = ExemplarSet { series, warnings: Vec::new(), infos: vec!["a note".into()] };
     assert_eq!(read_exemplars(answered(write_exemplars(&set)), memory), Ok(set));
 
@@ -183,7 +183,7 @@ fn invalid_answers_are_refused() {
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(0)));
 }
 
-fn of_samples(function: Option<RangeFunction>) -> ShardsRequest {
+fn samples_request(function: Option<RangeFunction>) -> ShardsRequest {
     let SumsRequest { aggregate, reading, .. } =
         aggregate(SampleFunction::Rate { range_ms: 30 }, None);
     let AggregateRequest { tenant, matchers, steps, offset, .. } = aggregate;
@@ -198,11 +198,11 @@ fn of_samples(function: Option<RangeFunction>) -> ShardsRequest {
 fn requests_for_stored_samples_survive_a_round_trip_unless_they_are_invalid() {
     for function in [None, Some(RangeFunction::Timestamp), Some(RangeFunction::Present)] {
         let received =
-            ShardsRequest::try_from(sent(proto::SamplesRequest::from(of_samples(function))));
-        assert_eq!(format!("{:?}", received.unwrap()), format!("{:?}", of_samples(function)));
+            ShardsRequest::try_from(sent(proto::SamplesRequest::from(samples_request(function))));
+        assert_eq!(format!("{:?}", received.unwrap()), format!("{:?}", samples_request(function)));
     }
     let is_refused = |damage: fn(&mut proto::SamplesRequest)| {
-        let mut request = of_samples(None).into();
+        let mut request = samples_request(None).into();
         damage(&mut request);
         ShardsRequest::try_from(request).is_err()
     };

@@ -86,7 +86,7 @@ impl OpenShards {
     pub(super) fn deletes(&self, selection: &Selection, within: TimeRange) -> Vec<DeletedServices> {
         let others = self.parts.iter().flat_map(|part| &part.states);
         let others = others.flat_map(|state| &state.deletes);
-        DeletedServices::of_shards(&self.views, others, &selection.tenant, within)
+        DeletedServices::from_shards(&self.views, others, &selection.tenant, within)
     }
 
     /// The latest cutoffs: shards receive new ones one after the other.

@@ -79,7 +79,7 @@ impl SpanSeries {
                 let awaited = read_awaited(&request).map_err(invalid)?;
                 let within = request.deletes.map(read_range);
                 let deletes = |view: &View| {
-                    Some(DeletedServices::of_shards(
+                    Some(DeletedServices::from_shards(
                         std::slice::from_ref(view),
                         [],
                         &tenant,

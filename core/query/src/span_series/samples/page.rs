@@ -25,7 +25,7 @@ pub(super) async fn evaluate(
     page: Vec<Vec<Point>>,
     options: &Options,
 ) -> Result<Frame, SourceError> {
-    let plan = Plan::of_function(request.function, request.range_ms, request.offset);
+    let plan = Plan::for_function(request.function, request.range_ms, request.offset);
     let data = vec![Selected::Samples(columns(page))];
     let meter = Meter::new(options.max_points, options.memory.clone());
     let mut evaluation = Evaluation::new(plan, data, request.steps, request.range_ms, meter);

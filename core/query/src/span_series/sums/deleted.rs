@@ -51,7 +51,7 @@ impl DeletedServices {
 
     /// The deletes of some shards that overlap a time range, joined with those that other cores
     /// have reported. Many shards list the same service, and its name is copied only once.
-    pub(in crate::span_series) fn of_shards<'a>(
+    pub(in crate::span_series) fn from_shards<'a>(
         views: &'a [View],
         of_others: impl IntoIterator<Item = &'a Self>,
         tenant: &'a Tenant,
@@ -136,7 +136,7 @@ impl<'a> Periods<'a> {
     }
 
     /// The runs of periods in which a delete has touched the service, or in which none has.
-    pub(super) fn of_service(&self, service: &str, is_touched: bool) -> Vec<Range<usize>> {
+    pub(super) fn for_service(&self, service: &str, is_touched: bool) -> Vec<Range<usize>> {
         let mut touched = vec![false; self.all().len()];
         for (periods, _) in self.deletes.iter().filter(|(_, delete)| delete.has(service)) {
             touched[periods.clone()].fill(true);
@@ -168,7 +168,7 @@ mod tests {
         ];
         let periods = Periods::new(hours(0, 24), &deletes, HOUR_MS);
         let times = |service, is_touched| {
-            let runs = periods.of_service(service, is_touched).into_iter();
+            let runs = periods.for_service(service, is_touched).into_iter();
             Vec::from_iter(runs.map(|run| periods.time_of(run)))
         };
         assert_eq!(times("cart", true), [hours(0, 4), hours(9, 12)]);
@@ -184,7 +184,7 @@ mod tests {
         let range = TimeRange::ALL;
         let of_shards =
             [vec!["web", "ads"], vec!["cart", "web"]].map(|list| DeletedServices::new(range, list));
-        let joined = DeletedServices::of_shards(&[], &of_shards, &Tenant::default(), range);
+        let joined = DeletedServices::from_shards(&[], &of_shards, &Tenant::default(), range);
         let [delete] = &joined[..] else { panic!("{joined:?}") };
         assert_eq!(delete.services(), ["ads", "cart", "web"]);
         assert!(delete.has("cart") && !delete.has("db"));

@@ -154,7 +154,7 @@ impl SumsReader<'_> {
             let factor = count / histogram.calls();
             let buckets = histogram.buckets();
             let buckets = buckets.map(|(upper, calls)| (bounds_below(upper), calls * factor));
-            Ok(NativeHistogram { count, ..NativeHistogram::of_grid(buckets, 0.0) })
+            Ok(NativeHistogram { count, ..NativeHistogram::from_grid(buckets, 0.0) })
         });
         histograms.into_iter().collect()
     }

@@ -49,8 +49,8 @@ struct Search<'a> {
     /// The family of the aggregates, if they are read.
     aggregates: Option<Family>,
     /// The matchers for the aggregates, and the selector for label sets.
-    of_aggregates: Vec<&'a Matcher>,
-    of_label_sets: GroupSelector<'a>,
+    aggregate_matchers: Vec<&'a Matcher>,
+    label_set_selector: GroupSelector<'a>,
 }
 
 impl Members {
@@ -176,13 +176,13 @@ impl<'a> Search<'a> {
             Origin::Aggregates(_) => request.named().and_then(|(family, _)| family.aggregate()),
             Origin::LabelSets => None,
         };
-        let mut of_aggregates = requested.group_matchers().to_vec();
-        of_aggregates.retain(|matcher| !matcher.matches_all());
+        let mut aggregate_matchers = requested.group_matchers().to_vec();
+        aggregate_matchers.retain(|matcher| !matcher.matches_all());
         let mut matchers = requested.store_matchers();
         matchers.retain(|matcher| !matcher.matches_all());
         matchers.extend(touched);
-        let of_label_sets = GroupSelector::new(&matchers, &request.reading.naming);
-        Search { request, requested, periods, aggregates, of_aggregates, of_label_sets }
+        let label_set_selector = GroupSelector::new(&matchers, &request.reading.naming);
+        Search { request, requested, periods, aggregates, aggregate_matchers, label_set_selector }
     }
 
     /// The groups of a shard that may match.
@@ -190,19 +190,26 @@ impl<'a> Search<'a> {
         let tenant = &self.request.aggregate.tenant;
         let naming = &self.request.reading.naming;
         let whole = self.periods.time_of(self.periods.all());
-        let mut of_label_sets = Some(whole);
+        let mut label_set_range = Some(whole);
         let mut found = Vec::new();
         if let Some(family) = &self.aggregates {
             let range = (whole.from_ms, whole.to_ms);
             found.push(
-                view.find_encoded_aggregates(tenant, family, &self.of_aggregates, naming, range)
-                    .await?,
+                view.find_encoded_aggregates(
+                    tenant,
+                    family,
+                    &self.aggregate_matchers,
+                    naming,
+                    range,
+                )
+                .await?,
             );
-            of_label_sets = self.periods.touched_time();
+            label_set_range = self.periods.touched_time();
         }
-        if let Some(TimeRange { from_ms, to_ms }) = of_label_sets {
+        if let Some(TimeRange { from_ms, to_ms }) = label_set_range {
             found.push(
-                view.find_encoded_groups(tenant, &self.of_label_sets, (from_ms, to_ms)).await?,
+                view.find_encoded_groups(tenant, &self.label_set_selector, (from_ms, to_ms))
+                    .await?,
             );
         }
         Ok(found)
@@ -217,7 +224,7 @@ impl<'a> Search<'a> {
     /// The periods in which a group is read.
     fn periods_of(&self, group: &GroupFields<'_>) -> Vec<Range<usize>> {
         if self.aggregates.is_some() {
-            self.periods.of_service(group.service(), !group.family.is_aggregate())
+            self.periods.for_service(group.service(), !group.family.is_aggregate())
         } else {
             Vec::from([self.periods.all()])
         }

@@ -96,7 +96,7 @@ impl SpanSeries {
         request: &AggregateRequest,
         pack: Pack,
     ) -> Result<FineHistograms, SourceError> {
-        let Some(request) = of_whole_histogram(request, &self.options.naming) else {
+        let Some(request) = whole_histogram_request(request, &self.options.naming) else {
             return Err(SourceError::Store("only a span latency has fine buckets".into()));
         };
         let mut reader = SumsReader::open(self, &request).await?;
@@ -114,7 +114,7 @@ impl SpanSeries {
         request: &AggregateRequest,
         statistic: Statistic,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let Some(of_buckets) = of_whole_histogram(request, &self.options.naming) else {
+        let Some(of_buckets) = whole_histogram_request(request, &self.options.naming) else {
             return Ok(None);
         };
         let mut reader = SumsReader::open(self, request).await?;
@@ -223,7 +223,10 @@ impl Part {
 
 /// The request for the fine buckets of the one latency histogram that `request` selects. The
 /// average of histograms has the same shape as their sum.
-fn of_whole_histogram(request: &AggregateRequest, naming: &Naming) -> Option<AggregateRequest> {
+fn whole_histogram_request(
+    request: &AggregateRequest,
+    naming: &Naming,
+) -> Option<AggregateRequest> {
     let requested = RequestedSeries::of(&request.matchers, naming);
     let (family, metric) = requested.only_metric()?;
     if !requested.is_whole_histogram() || request.function.is_latest() {

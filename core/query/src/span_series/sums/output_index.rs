@@ -174,7 +174,7 @@ impl<'a> OutputIndex<'a> {
 
 impl Shape {
     fn fits(&self, group: &GroupFields<'_>) -> bool {
-        let own = self.fields.iter().map(|name| Field::of_name(name));
+        let own = self.fields.iter().map(|name| Field::from_name(name));
         self.family == group.family && own.eq(group.values.iter().map(|(field, _)| Some(*field)))
     }
 }

@@ -189,7 +189,7 @@ fn reason_of_deletes(job: &Job) -> Option<NeedsLabelSets> {
     let of_service = aggregate.matchers.iter().filter(|one| one.name() == reading.naming.service);
     let is_selected = |service: &&String| of_service.clone().all(|one| one.matches(service));
     let periods = Periods::new(job.range(), deletes, reading.idle_ms);
-    NeedsLabelSets::of_deletes(periods.services().filter(is_selected))
+    NeedsLabelSets::from_deletes(periods.services().filter(is_selected))
 }
 
 async fn lacking_label_of(job: &Job) -> Result<Option<String>, SourceError> {

@@ -44,7 +44,7 @@ pub(in crate::span_series) enum NeedsLabelSets {
 impl NeedsLabelSets {
     /// The reason that names the first few of these services, which may repeat. `None` if there are
     /// no services.
-    pub(super) fn of_deletes<'a>(services: impl Iterator<Item = &'a String>) -> Option<Self> {
+    pub(super) fn from_deletes<'a>(services: impl Iterator<Item = &'a String>) -> Option<Self> {
         let mut named = BTreeSet::new();
         let mut more = "";
         for service in services {

@@ -55,9 +55,9 @@ impl Workload {
         let max_members =
             members.len().div_ceil(wanted).max(MIN_UNIT_MEMBERS).max(MIN_UNIT_HOURS / hours.max(1));
         let mut units = Vec::<Unit>::new();
-        for of_output in members.chunk_by(|a, b| a.output == b.output) {
-            let output = of_output[0].output as usize;
-            let has_whole_outputs = of_output.len() <= max_members;
+        for output_members in members.chunk_by(|a, b| a.output == b.output) {
+            let output = output_members[0].output as usize;
+            let has_whole_outputs = output_members.len() <= max_members;
             if let Some(unit) = units.last_mut()
                 && has_whole_outputs
                 && unit.has_whole_outputs
@@ -65,10 +65,10 @@ impl Workload {
                 && unit.members.len() < max_members
             {
                 unit.outputs.end = output + 1;
-                unit.members.extend(of_output);
+                unit.members.extend(output_members);
                 continue;
             }
-            units.extend(of_output.chunks(max_members).map(|members| Unit {
+            units.extend(output_members.chunks(max_members).map(|members| Unit {
                 outputs: output..output + 1,
                 members: members.to_vec(),
                 has_whole_outputs,

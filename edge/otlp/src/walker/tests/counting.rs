@@ -129,8 +129,8 @@ fn dimension_is_read_from_the_span_or_else_from_its_resource() {
     with_code.attributes = vec![attribute("code", Value::IntValue(200))];
     let folded = folded(&config, vec![with_code]);
     let content = &folded.content.tenants[&Tenant::default()];
-    let of_layout = &content.layouts[&config.layout.id()];
-    let group = &of_layout.groups.values().next().expect("one group").group;
+    let layout_content = &content.layouts[&config.layout.id()];
+    let group = &layout_content.groups.values().next().expect("one group").group;
     assert_eq!(group.dimensions.to_string(), r#"{code="200",service.name="shop"}"#);
     assert_eq!((group.kind, group.status), (SpanKind::Server, StatusCode::Error));
 }
@@ -182,7 +182,7 @@ fn overflowed_group_gets_its_own_entry_once_the_limit_is_raised() {
     let bytes = request(vec![span("a", NOW, NOW), span("b", NOW, NOW)]).encode_to_vec();
     let mut test_walker = TestWalker::new(&Config::default());
     let mut overflowed = |limit| {
-        test_walker.groups.set_tenant_limits(TenantLimits::of_groups(limit));
+        test_walker.groups.set_tenant_limits(TenantLimits::with_label_sets(limit));
         test_walker.fold(&bytes, &Tenant::default()).expect("decodes").overflowed
     };
     assert_eq!(overflowed(0), 2);

@@ -48,7 +48,7 @@ fn call(texts: &[(&str, &str)], tokens: &[(&str, i64)]) -> Span {
     Span { attributes: texts.chain(tokens).collect(), ..span("call", NOW - 1, NOW) }
 }
 
-fn of_pod(number: usize) -> ExportTraceServiceRequest {
+fn pod_request(number: usize) -> ExportTraceServiceRequest {
     let mut request = request(vec![span("a", NOW - 1, NOW), span("b", NOW - 1, NOW)]);
     let own = [
         ("k8s.pod.name", format!("shop-{number}")),
@@ -100,10 +100,13 @@ fn a_sum_keeps_small_amounts_and_large_ones() {
 #[test]
 fn an_instance_has_no_operations() {
     let expected = r#"instance_calls_total{host_name="node-1",instance="shop-1",service_name="shop",service_version="2",span_kind="SPAN_KIND_SERVER",status_code="STATUS_CODE_ERROR"} 2"#;
-    assert_eq!(series(&mut TestWalker::new(&Config::default()), &of_pod(1)), [expected]);
+    assert_eq!(series(&mut TestWalker::new(&Config::default()), &pod_request(1)), [expected]);
     assert!(
-        series(&mut TestWalker::new(&Config { instances: false, ..Config::default() }), &of_pod(1))
-            .is_empty()
+        series(
+            &mut TestWalker::new(&Config { instances: false, ..Config::default() }),
+            &pod_request(1)
+        )
+        .is_empty()
     );
 }
 
@@ -111,7 +114,7 @@ fn an_instance_has_no_operations() {
 fn the_pods_of_a_service_share_their_cached_operations() {
     let mut walker = TestWalker::new(&Config::default());
     let mut cached_after = |pod| {
-        assert!(series(&mut walker, &of_pod(pod))[0].contains(&format!("\"shop-{pod}\"")));
+        assert!(series(&mut walker, &pod_request(pod))[0].contains(&format!("\"shop-{pod}\"")));
         walker.walker.cache.known.len()
     };
     let first = cached_after(1);
@@ -122,7 +125,7 @@ fn the_pods_of_a_service_share_their_cached_operations() {
 fn instances_leave_room_for_the_groups_of_spans() {
     let mut walker = TestWalker::with_limit(&Config::default(), 40);
     let named = (0..1000)
-        .filter(|pod| series(&mut walker, &of_pod(*pod))[0].contains("instance=\"shop-"))
+        .filter(|pod| series(&mut walker, &pod_request(*pod))[0].contains("instance=\"shop-"))
         .count();
     assert_eq!(named, 10);
     let new = request(vec![span("new", NOW - 1, NOW)]).encode_to_vec();
@@ -133,8 +136,8 @@ fn instances_leave_room_for_the_groups_of_spans() {
 fn an_instance_leaves_the_overflow_group_when_there_is_room() {
     let mut walker = TestWalker::new(&Config::default());
     let mut is_named_with = |limit: usize, pod| {
-        walker.groups.set_tenant_limits(TenantLimits::of_groups(limit));
-        series(&mut walker, &of_pod(pod))[0].contains("instance=\"shop-")
+        walker.groups.set_tenant_limits(TenantLimits::with_label_sets(limit));
+        series(&mut walker, &pod_request(pod))[0].contains("instance=\"shop-")
     };
     assert_eq!(
         [is_named_with(4, 1), is_named_with(4, 2), is_named_with(8, 2)],

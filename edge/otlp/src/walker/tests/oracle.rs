@@ -139,9 +139,9 @@ pub(crate) fn expected(
             }
             let derived = derived(&group, span, resource, config);
             for (group, value) in derived.into_iter().chain(of_call).chain([(group, None)]) {
-                let of_layout = folded.content.tenant(tenant).layout(layout.id(), layout);
+                let layout_content = folded.content.tenant(tenant).layout(layout.id(), layout);
                 let windows = BTreeMap::new();
-                let of_group = of_layout
+                let of_group = layout_content
                     .groups
                     .entry(group.id(tenant))
                     .or_insert_with(|| GroupContent { group, windows });
@@ -182,13 +182,13 @@ fn with_error_type(span: &Span) -> Span {
 fn weight(span: &Span, resource: &[KeyValue], service: &str, config: &Config) -> Weight {
     let rate = |attributes| find(attributes, config.sampling.attribute.as_ref()?);
     let is_believed = |weight: &Weight| weight.0 <= config.sampling.max_weight().0;
-    let threshold = Weight::of_trace_state(span.trace_state.as_bytes())
+    let threshold = Weight::from_trace_state(span.trace_state.as_bytes())
         .and_then(Result::ok)
         .filter(is_believed);
     threshold
-        .or_else(|| Weight::of_rate(number(rate(&span.attributes)?)?).ok().filter(is_believed))
-        .or_else(|| Weight::of_rate(text(rate(resource)?).parse().ok()?).ok().filter(is_believed))
-        .or_else(|| Weight::of_rate(*config.sampling.services.get(service)?).ok())
+        .or_else(|| Weight::from_rate(number(rate(&span.attributes)?)?).ok().filter(is_believed))
+        .or_else(|| Weight::from_rate(text(rate(resource)?).parse().ok()?).ok().filter(is_believed))
+        .or_else(|| Weight::from_rate(*config.sampling.services.get(service)?).ok())
         .unwrap_or(Weight::ONE)
 }
 

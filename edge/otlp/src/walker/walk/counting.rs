@@ -31,7 +31,7 @@ impl Walk<'_> {
             return measured;
         };
         self.walked.invalid_numbers += u64::from(threshold.is_some());
-        Measured { weight: Some(Weight::of_rate(number(rate).unwrap_or(f64::NAN))), ..measured }
+        Measured { weight: Some(Weight::from_rate(number(rate).unwrap_or(f64::NAN))), ..measured }
     }
 
     /// Makes a weight invalid if it is greater than the tenant lets a span state.
@@ -98,7 +98,7 @@ impl Walk<'_> {
         self.walked.invalid_numbers += u64::from(matches!(weight, Some(Err(_))));
         let weight = weight.and_then(Result::ok).unwrap_or(usual_weight);
         let duration =
-            Observation { weight, ..Observation::of_duration(&self.config.layout, duration_ns) };
+            Observation { weight, ..Observation::from_duration(&self.config.layout, duration_ns) };
         let window = self.window(end_ns);
         let cell = self.observe(known, window, duration)?;
         self.slowest.see(cell, duration_ns, end_ns, ids);

@@ -184,7 +184,7 @@ fn add_exception<'s>(
 ) {
     // The exception is usually the last event, which saves a second pass over the span.
     let exception =
-        ExceptionType::of_event(last_event).or_else(|| exception_types(span.bytes()).last());
+        ExceptionType::from_event(last_event).or_else(|| exception_types(span.bytes()).last());
     if let Some(exception) = exception {
         let at = exception.any_value.as_ptr().addr() - span.from.as_ptr().addr();
         values.add(key, PaddedBytes { from: &span.from[at..], len: exception.any_value.len() });

@@ -149,7 +149,7 @@ impl Walk<'_> {
         // once here, though it may also overflow in groups of other families.
         let overflowing = new_groups.iter().filter(|group| {
             cache.known.get(group.known).interned.overflowed
-                && Family::of_encoded(&group.encoded) == Some(Family::Spans)
+                && Family::from_encoded(&group.encoded) == Some(Family::Spans)
         });
         let overflowing = BTreeSet::from_iter(overflowing.map(|group| group.known));
         let Walked { partial, overflowed, original_names, .. } = &mut walked;

@@ -21,14 +21,14 @@ impl Coding {
     pub(crate) const SUPPORTED_BY_HTTP: HeaderValue =
         HeaderValue::from_static("gzip, zstd, deflate");
 
-    pub(crate) fn of_grpc(headers: &HeaderMap) -> Result<Self, RejectReason> {
+    pub(crate) fn from_grpc_headers(headers: &HeaderMap) -> Result<Self, RejectReason> {
         match Self::named(headers.get(GRPC_ENCODING)) {
             None | Some(Coding::Deflate) => Err(RejectReason::Encoding("gzip, zstd or none")),
             Some(coding) => Ok(coding),
         }
     }
 
-    pub(crate) fn of_http(headers: &HeaderMap) -> Result<Self, RejectReason> {
+    pub(crate) fn from_http_headers(headers: &HeaderMap) -> Result<Self, RejectReason> {
         Self::named(headers.get(CONTENT_ENCODING))
             .ok_or(RejectReason::Encoding("gzip, zstd, deflate or none"))
     }

@@ -21,7 +21,7 @@ pub(super) enum HealthMethod {
 }
 
 impl HealthMethod {
-    pub(super) fn of_path(path: &str) -> Option<Self> {
+    pub(super) fn from_path(path: &str) -> Option<Self> {
         match path {
             "/grpc.health.v1.Health/Check" => Some(HealthMethod::Check),
             "/grpc.health.v1.Health/Watch" => Some(HealthMethod::Watch),

@@ -77,7 +77,7 @@ async fn handle(
         return Err(RejectReason::Method);
     }
     let path = head.uri.path();
-    if let Some(signal) = Signal::of_grpc_path(path) {
+    if let Some(signal) = Signal::from_grpc_path(path) {
         // Reject the request before any of its message has been received.
         let admission = service.export_handler.admit(signal, &head.headers)?;
         let open =
@@ -88,7 +88,7 @@ async fn handle(
         let frame = if answer.is_empty() { EMPTY_MESSAGE } else { framed(&answer) };
         return Ok(GrpcReply::Message(frame));
     }
-    let call = health::HealthMethod::of_path(path).ok_or(RejectReason::UnknownPath(
+    let call = health::HealthMethod::from_path(path).ok_or(RejectReason::UnknownPath(
         "use the method Export of OTLP's TraceService, MetricsService or LogsService",
     ))?;
     let open = |coding, length| {
@@ -112,7 +112,7 @@ async fn receive(
     body: &mut Body,
     open: impl Fn(Coding, u64) -> Result<Unpacker, RejectReason>,
 ) -> Result<DecodedBody, RejectReason> {
-    let coding = Coding::of_grpc(&head.headers)?;
+    let coding = Coding::from_grpc_headers(&head.headers)?;
     let mut read_timeout = BodyReadTimeout::new(service.timeouts.read);
     let mut unframer = Unframer::new(coding, open);
     while let Some(part) = read_timeout.wait(body.next()).await? {

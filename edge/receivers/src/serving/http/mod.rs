@@ -140,7 +140,7 @@ async fn receive(
     encoding: Option<Encoding>,
     body: &mut Body,
 ) -> Result<ReceivedRequest, RejectReason> {
-    let signal = Signal::of_http_path(head.uri.path()).ok_or(RejectReason::UnknownPath(
+    let signal = Signal::from_http_path(head.uri.path()).ok_or(RejectReason::UnknownPath(
         "use /v1/traces, /v1/metrics or /v1/logs, or /api/v1/write for remote write",
     ))?;
     if head.method != Method::POST {
@@ -148,7 +148,7 @@ async fn receive(
     }
     let admission = service.export_handler.admit(signal, &head.headers)?;
     let encoding = encoding.ok_or(RejectReason::ContentType(SUPPORTED_CONTENT_TYPES))?;
-    let coding = Coding::of_http(&head.headers)?;
+    let coding = Coding::from_http_headers(&head.headers)?;
     let limit_bytes = service.export_handler.request_bytes();
     let mut read_timeout = BodyReadTimeout::new(service.timeouts.read);
     let mut unpacker = service.export_handler.unpacker(&admission, coding, body.declared_len())?;

@@ -10,7 +10,7 @@ const CONTENT_TYPES: &str = "application/x-protobuf, with proto=prometheus.Write
     remote write 1.0 or proto=io.prometheus.write.v2.Request for 2.0";
 
 /// A request without these headers is taken for version 1.0 with snappy, as in Prometheus.
-pub(super) fn of_headers(headers: &HeaderMap) -> Result<WriteFormat, RejectReason> {
+pub(super) fn from_headers(headers: &HeaderMap) -> Result<WriteFormat, RejectReason> {
     let header = |name: HeaderName| {
         headers.get(name).map_or("", |value| value.to_str().unwrap_or("not ASCII"))
     };
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     fn format(name: HeaderName, value: &'static str) -> Option<WriteFormat> {
-        of_headers(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))])).ok()
+        from_headers(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))])).ok()
     }
 
     #[test]

@@ -151,7 +151,7 @@ impl WriteHandler {
         {
             return Err(Refusal::new(StatusCode::NOT_FOUND, format!("there is no tenant {named}")));
         }
-        let format = format::of_headers(request.headers)?;
+        let format = format::from_headers(request.headers)?;
         self.consumer.admit(&tenant).map_err(RejectReason::from)?;
         let DecodedBody { bytes: body, permit, .. } = self.read_body(request).await?;
         let max_bytes = self.budget.max_body_bytes;

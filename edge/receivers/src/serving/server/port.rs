@@ -16,8 +16,8 @@ impl Port {
     /// arrived completely.
     pub(super) fn exports(self, path: &str) -> bool {
         match self {
-            Port::Grpc => Signal::of_grpc_path(path).is_some(),
-            Port::Http => Signal::of_http_path(path).is_some() || WRITE_PATHS.contains(&path),
+            Port::Grpc => Signal::from_grpc_path(path).is_some(),
+            Port::Http => Signal::from_http_path(path).is_some() || WRITE_PATHS.contains(&path),
         }
     }
 }

@@ -73,15 +73,15 @@ pub(super) fn read(
     let mut later = &histogram_rows[..];
     while !later.is_empty() {
         let divided = later.split_at_checked(r.varint()? as usize);
-        let (of_run, rest) = divided.ok_or(DecodeError::Bad("samples: length of a run"))?;
+        let (run_rows, rest) = divided.ok_or(DecodeError::Bad("samples: length of a run"))?;
         later = rest;
         let columns = r.bytes()?;
-        of_run.iter().for_each(|row| values[*row] = Some(SampleValue::STALE));
-        if !of_run.iter().any(|row| is_wanted(*row)) {
+        run_rows.iter().for_each(|row| values[*row] = Some(SampleValue::STALE));
+        if !run_rows.iter().any(|row| is_wanted(*row)) {
             continue;
         }
-        let fields = read_columns(columns, of_run.len(), |index| is_wanted(of_run[index]))?;
-        for (row, fields) in of_run.iter().zip(fields).filter(|(row, _)| is_wanted(**row)) {
+        let fields = read_columns(columns, run_rows.len(), |index| is_wanted(run_rows[index]))?;
+        for (row, fields) in run_rows.iter().zip(fields).filter(|(row, _)| is_wanted(**row)) {
             let histogram = SampleValue::from(&NativeHistogram::from_fields(fields)?);
             charge(histogram.heap_bytes())?;
             values[*row] = Some(histogram);

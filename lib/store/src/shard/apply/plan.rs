@@ -417,7 +417,7 @@ fn read_exemplars(context: ApplyContext<'_>, payload: &[u8]) -> Result<HeadBatch
     if groups.any(|id| id.shard(context.shards) != context.shard.0) {
         return Err("some exemplars belong to groups of another shard".into());
     }
-    Ok(HeadBatch::of_exemplars(exemplars))
+    Ok(HeadBatch::from_exemplars(exemplars))
 }
 
 #[cfg(test)]
@@ -443,8 +443,8 @@ mod tests {
         let id = group.id(&tenant);
         let windows = [(WindowEnd(end_ms), Delta::default())].into();
         let mut deltas = DeltaSet::default();
-        let of_layout = deltas.tenant(&tenant).layout(layout.id(), &layout);
-        of_layout.groups.insert(id, GroupContent { group, windows });
+        let layout_content = deltas.tenant(&tenant).layout(layout.id(), &layout);
+        layout_content.groups.insert(id, GroupContent { group, windows });
         let shard = ShardId(if to_own_shard { id.shard(2) } else { 1 - id.shard(2) });
         let mut change = plan(&deltas, shard, 2);
         assert_eq!(change.batches.is_empty(), change.answers[0].is_err());

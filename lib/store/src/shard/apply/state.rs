@@ -177,8 +177,8 @@ impl ShardState {
             self.active_series.advance_to(received_ms);
         }
         for batch in change.batches {
-            for (tenant, of_tenant) in batch.tenants() {
-                self.register(options, tenant, of_tenant);
+            for (tenant, tenant_batch) in batch.tenants() {
+                self.register(options, tenant, tenant_batch);
             }
             let ViewData { head, deletes, .. } = self.view.data_mut();
             head.push(batch, self.frozen_until, deletes);
@@ -186,22 +186,22 @@ impl ShardState {
     }
 
     /// Updates the sample counts, the active series and the layouts from a batch.
-    fn register(&mut self, options: &ShardOptions, tenant: &Tenant, of_tenant: &TenantBatch) {
+    fn register(&mut self, options: &ShardOptions, tenant: &Tenant, tenant_batch: &TenantBatch) {
         #[cfg(feature = "testing")]
         assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
-        of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.data_mut().ingested));
-        of_tenant.ingested.days().for_each(|day| self.active_series.touch(tenant, day));
-        for IndexEntry { series_ref, day, .. } in of_tenant.pending_index.iter() {
+        tenant_batch.ingested.add_to(tenant, Arc::make_mut(&mut self.view.data_mut().ingested));
+        tenant_batch.ingested.days().for_each(|day| self.active_series.touch(tenant, day));
+        for IndexEntry { series_ref, day, .. } in tenant_batch.pending_index.iter() {
             self.active_series.insert(tenant, day, series_ref.id(), options.active_series_bytes);
         }
-        for of_layout in &of_tenant.layouts {
-            let key = (tenant.clone(), of_layout.id);
+        for layout_batch in &tenant_batch.layouts {
+            let key = (tenant.clone(), layout_batch.id);
             if !self.view.layouts.contains_key(&key) {
                 Arc::make_mut(&mut self.view.data_mut().layouts)
-                    .insert(key.clone(), of_layout.layout.clone());
+                    .insert(key.clone(), layout_batch.layout.clone());
             }
             Arc::make_mut(&mut self.view.data_mut().layouts_used_ms)
-                .insert(key, of_layout.received_ms);
+                .insert(key, layout_batch.received_ms);
         }
     }
 
@@ -226,7 +226,7 @@ impl ShardState {
     pub(crate) fn has_expired_runs(&self) -> bool {
         self.changed.cutoffs.iter().any(|tenant| {
             let cutoffs = self.view.cutoffs(tenant);
-            let mut oldest = self.view.catalogue.of_tenant(tenant).map(|runs| &runs[0]);
+            let mut oldest = self.view.catalogue.for_tenant(tenant).map(|runs| &runs[0]);
             oldest.any(|run| {
                 run.period().to_ms.saturating_add(DAY_MS) <= run.content.cutoff_ms(cutoffs)
             })

@@ -18,19 +18,19 @@ pub(crate) struct Catalogue(BTreeMap<Tenant, BTreeMap<Content, Arc<Vec<Run>>>>);
 
 impl Catalogue {
     pub(crate) fn insert(&mut self, tenant: &Tenant, run: Run) {
-        let of_tenant = self.0.entry(tenant.clone()).or_default();
-        let runs = Arc::make_mut(of_tenant.entry(run.content).or_default());
+        let tenant_runs = self.0.entry(tenant.clone()).or_default();
+        let runs = Arc::make_mut(tenant_runs.entry(run.content).or_default());
         let order = |run: &Run| (run.start_ms, run.last_checkpoint, run.number);
         runs.insert(runs.partition_point(|other| order(other) < order(&run)), run);
     }
 
     pub(crate) fn remove(&mut self, tenant: &Tenant, run: &Run) {
-        let Some(of_tenant) = self.0.get_mut(tenant) else { return };
-        if let Some(runs) = of_tenant.get_mut(&run.content) {
+        let Some(tenant_runs) = self.0.get_mut(tenant) else { return };
+        if let Some(runs) = tenant_runs.get_mut(&run.content) {
             Arc::make_mut(runs).retain(|other| other.number != run.number);
         }
-        of_tenant.retain(|_, runs| !runs.is_empty());
-        self.0.retain(|_, of_tenant| !of_tenant.is_empty());
+        tenant_runs.retain(|_, runs| !runs.is_empty());
+        self.0.retain(|_, tenant_runs| !tenant_runs.is_empty());
     }
 
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &Tenant> {
@@ -39,11 +39,11 @@ impl Catalogue {
 
     /// The runs of each tenant and content. No list is empty.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&Tenant, &[Run])> {
-        self.0.keys().flat_map(|tenant| self.of_tenant(tenant).map(move |runs| (tenant, runs)))
+        self.0.keys().flat_map(|tenant| self.for_tenant(tenant).map(move |runs| (tenant, runs)))
     }
 
     /// A tenant's runs of each content. No list is empty.
-    pub(crate) fn of_tenant<'a>(
+    pub(crate) fn for_tenant<'a>(
         &'a self,
         tenant: &Tenant,
     ) -> impl Iterator<Item = &'a [Run]> + use<'a> {
@@ -51,7 +51,7 @@ impl Catalogue {
     }
 
     pub(crate) fn runs(&self, tenant: &Tenant, content: Content) -> &[Run] {
-        let runs = self.0.get(tenant).and_then(|of_tenant| of_tenant.get(&content));
+        let runs = self.0.get(tenant).and_then(|tenant_runs| tenant_runs.get(&content));
         runs.map_or(&[], |runs| runs.as_slice())
     }
 

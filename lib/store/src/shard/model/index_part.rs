@@ -17,9 +17,9 @@ pub(crate) fn pending_by_day<'a>(
     head: &'a Head,
 ) -> BTreeMap<(SeriesKind, Day), Vec<IndexEntry<'a>>> {
     let mut days = BTreeMap::<_, Vec<_>>::new();
-    for entry in head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter()) {
+    for entry in head.for_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter()) {
         let kind = match entry.series_ref {
-            SeriesRef::Group(id) => SeriesKind::of_group(id),
+            SeriesRef::Group(id) => SeriesKind::for_group(id),
             SeriesRef::Series(_) => SeriesKind::Series,
         };
         days.entry((kind, entry.day)).or_default().push(entry);

@@ -55,7 +55,7 @@ pub struct Completeness {
 
 impl Completeness {
     /// The same if only some edges are waited for.
-    pub fn of_awaited(&self, is_awaited: impl Fn(EdgeId) -> bool) -> Option<i64> {
+    pub fn for_awaited_edges(&self, is_awaited: impl Fn(EdgeId) -> bool) -> Option<i64> {
         let awaited = self.live.iter().filter(|(producer, _)| is_awaited(producer.edge));
         let lowest = awaited.map(|(_, watermark_ms)| *watermark_ms).min();
         let latest = || self.live.iter().map(|(_, watermark_ms)| *watermark_ms).max();
@@ -88,7 +88,7 @@ impl Producers {
         self.live.get(&producer).or_else(|| self.closed.get(&producer))
     }
 
-    pub(crate) fn of_edge(&self, edge: EdgeId) -> EdgeProducers {
+    pub(crate) fn for_edge(&self, edge: EdgeId) -> EdgeProducers {
         let with_boot = |byte| ProducerId { edge, boot: BootId([byte; 8]) };
         let all = with_boot(0)..=with_boot(u8::MAX);
         let mut listed = EdgeProducers::default();

@@ -163,7 +163,7 @@ impl View {
 
     /// The producers of one edge. The result has no timeline, which the store does not know.
     pub fn producers_of(&self, edge: EdgeId) -> EdgeProducers {
-        self.producers.of_edge(edge)
+        self.producers.for_edge(edge)
     }
 
     /// Returns a `Close` message for each live producer, for a caller that knows that none of them
@@ -205,7 +205,7 @@ impl View {
         let parts = self.catalogue.tenants().flat_map(|tenant| self.catalogue.day_parts(tenant));
         let written = parts.map(Run::day);
         let head_batches =
-            self.head.tenants().into_iter().flat_map(|tenant| self.head.of_tenant(tenant));
+            self.head.tenants().into_iter().flat_map(|tenant| self.head.for_tenant(tenant));
         let in_head = head_batches
             .flat_map(|of_tenant| of_tenant.pending_index.iter().map(|entry| entry.day));
         let before = written.chain(in_head).filter(|day| *day < Day::of(time_ms));

@@ -66,7 +66,7 @@ impl View {
                 names.insert(name.to_owned());
             }
         };
-        let pending = self.head.of_tenant(tenant).map(|batch| &batch.pending_index);
+        let pending = self.head.for_tenant(tenant).map(|batch| &batch.pending_index);
         for index in pending.filter(|index| index.has_groups_on(&days)) {
             index.dimensions().for_each(&mut add);
         }
@@ -74,7 +74,7 @@ impl View {
         for parts in parts.chunks(PARTS_PER_READ) {
             for directory in self.directories(parts).await? {
                 for field in directory.fields() {
-                    if let Some(Field::Dimension(name)) = Field::of_name(&field.name) {
+                    if let Some(Field::Dimension(name)) = Field::from_name(&field.name) {
                         add(name);
                     }
                 }

@@ -91,9 +91,9 @@ impl View {
     pub async fn replica_digest(&self) -> tributary_disk::Result<Digest> {
         let content = self.content().await?;
         let mut bytes = content.encode();
-        for (tenant, of_tenant) in &content.tenants {
+        for (tenant, tenant_content) in &content.tenants {
             // Groups without content are left out, since a replica may have removed them already.
-            let groups = of_tenant.layouts.values().flat_map(|of| of.groups.keys().copied());
+            let groups = tenant_content.layouts.values().flat_map(|of| of.groups.keys().copied());
             let groups: Vec<_> = groups.collect::<BTreeSet<_>>().into_iter().collect();
             for (id, history) in
                 groups.iter().zip(self.exemplars(tenant, &groups, i64::MIN, i64::MAX).await?)
@@ -156,9 +156,9 @@ impl WindowVisitor for Dump<'_> {
 
     fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         let group = self.group;
-        let of_layout = self.content.tenant(self.tenant).layout(layout.id(), layout);
+        let layout_content = self.content.tenant(self.tenant).layout(layout.id(), layout);
         let empty = || GroupContent { group: self.groups[group].clone(), windows: BTreeMap::new() };
-        of_layout
+        layout_content
             .groups
             .entry(self.ids[group])
             .or_insert_with(empty)

@@ -130,8 +130,9 @@ impl View {
             |matcher: &&Matcher| !Naming::is_exported_label(matcher.name()) || !matcher.matches("");
         let matchers: Vec<_> = matchers.iter().copied().filter(is_usable).collect();
         let carries = |matcher: &Matcher, field: &str| {
-            let of_spans = Field::of_name(field).filter(|field| !matches!(field, Field::Label(_)));
-            of_spans.is_some_and(|field| naming.carries(matcher.name(), field))
+            let span_groups =
+                Field::from_name(field).filter(|field| !matches!(field, Field::Label(_)));
+            span_groups.is_some_and(|field| naming.carries(matcher.name(), field))
         };
         let take = |id, encoded: &[u8]| {
             let is_selected = is_selected(&Family::decode(&mut Reader::new(encoded))?);
@@ -160,7 +161,7 @@ impl View {
         let matchers =
             Vec::from_iter(matchers.iter().copied().chain(name.is_none().then_some(&has_name)));
         let carries = |matcher: &Matcher, field: &str| {
-            Field::of_name(field) == Some(Field::Label(matcher.name()))
+            Field::from_name(field) == Some(Field::Label(matcher.name()))
         };
         let wanted = Wanted { kind: SeriesKind::Groups, families: &[Family::Otlp], service: None };
         let text = name.unwrap_or(METRIC_NAME).as_bytes();
@@ -255,32 +256,33 @@ impl View {
         Box::pin(async move {
             let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
             let TimeRange { from_ms, to_ms } = *range;
-            let mut of_spans = BTreeMap::new();
+            let mut span_groups = BTreeMap::new();
             // A group without data since the day before may still have samples in the range.
             let day_before_ms = from_ms.saturating_sub(DAY_MS);
             if let Some(matchers) = groups {
                 let selector = GroupSelector::new(&Vec::from_iter(matchers), naming);
                 let range = (day_before_ms, to_ms);
-                of_spans = self.find_groups(tenant, &selector, range).await?;
+                span_groups = self.find_groups(tenant, &selector, range).await?;
                 let of_labels =
                     Vec::from_iter(matchers.iter().filter(|one| one.name() != METRIC_NAME));
-                of_spans.retain(|_, group| {
+                span_groups.retain(|_, group| {
                     Matcher::all_match(of_labels.iter().copied(), &naming.labels(group))
                 });
-                of_spans.extend(self.aggregates_to_delete(tenant, matchers, naming, range).await?);
+                span_groups
+                    .extend(self.aggregates_to_delete(tenant, matchers, naming, range).await?);
             }
-            let services = aggregated_services(of_spans.values().map(Arc::as_ref));
-            let mut of_groups = Vec::from_iter(of_spans.into_keys());
+            let services = aggregated_services(span_groups.values().map(Arc::as_ref));
+            let mut group_ids = Vec::from_iter(span_groups.into_keys());
             let matchers: Vec<_> = series.iter().collect();
             let counters =
                 self.find_otlp_counters(tenant, &matchers, (day_before_ms, to_ms)).await?;
-            merge_ids(&mut of_groups, counters.into_iter().map(|(id, _)| id).collect());
+            merge_ids(&mut group_ids, counters.into_iter().map(|(id, _)| id).collect());
             let series = self.find_series(tenant, &matchers, from_ms, to_ms).await?;
             let series = series.into_keys().collect();
             Ok(DeleteCommand {
                 id: *id,
                 tenant: tenant.clone(),
-                groups: of_groups,
+                groups: group_ids,
                 series,
                 services,
                 range: *range,

@@ -120,20 +120,20 @@ impl WindowVisitor for HistoryBuilder<'_> {
     #[inline]
     fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         if self.has_room() {
-            let LayoutBuilder { classic, history, .. } = self.of_layout(layout);
+            let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
             history.windows.add(end, delta, classic.as_deref().map(column_of));
         }
     }
 
     fn hidden(&mut self, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
         if self.has_room() {
-            let LayoutBuilder { classic, history, .. } = self.of_layout(layout);
+            let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
             history.hidden.add(end, delta, classic.as_deref().map(column_of));
         }
     }
 
     fn opening(&mut self, layout: &Arc<Layout>, sum: &CounterSum) {
-        let LayoutBuilder { classic, history, .. } = self.of_layout(layout);
+        let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
         history.opening.add_totals([sum.count, sum.spans, sum.sum]);
         for (bucket, units) in classic.iter().flatten().zip(&sum.buckets) {
             if *units > 0 {
@@ -160,7 +160,7 @@ impl WindowVisitor for HistoryBuilder<'_> {
 
 impl HistoryBuilder<'_> {
     #[inline]
-    fn of_layout(&mut self, layout: &Arc<Layout>) -> &mut LayoutBuilder {
+    fn layout_builder(&mut self, layout: &Arc<Layout>) -> &mut LayoutBuilder {
         let known = self.layouts.iter().position(|of| Arc::ptr_eq(&of.history.layout, layout));
         let at = known.unwrap_or(self.layouts.len());
         if known.is_none() {

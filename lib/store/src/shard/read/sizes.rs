@@ -34,7 +34,7 @@ impl AddAssign for DayBytes {
 impl View {
     /// The approximate size of a tenant's runs, in bytes.
     pub async fn bytes(&self, tenant: &Tenant) -> tributary_disk::Result<u64> {
-        let bytes: u64 = self.catalogue.of_tenant(tenant).flatten().map(Run::bytes).sum();
+        let bytes: u64 = self.catalogue.for_tenant(tenant).flatten().map(Run::bytes).sum();
         Ok((bytes as f64 * self.compression().await?) as u64)
     }
 
@@ -58,7 +58,7 @@ impl View {
 
     fn daily_bytes_of(&self, tenant: &Tenant, compression: f64) -> BTreeMap<i64, DayBytes> {
         let mut days = BTreeMap::<i64, DayBytes>::new();
-        for run in self.catalogue.of_tenant(tenant).flatten() {
+        for run in self.catalogue.for_tenant(tenant).flatten() {
             let starts = Vec::from_iter(DAY.starts(run.extent()));
             let share = compression / starts.len() as f64;
             for start_ms in starts {

@@ -81,9 +81,12 @@ impl Writer {
         output: &mut CheckpointBatch,
     ) -> Result<(), ShardError> {
         let mut layouts = BTreeMap::new();
-        for head_batch in input.head.of_tenant(tenant) {
-            for of_layout in &head_batch.layouts {
-                layouts.insert(of_layout.id, (of_layout.layout.clone(), of_layout.received_ms));
+        for head_batch in input.head.for_tenant(tenant) {
+            for layout_batch in &head_batch.layouts {
+                layouts.insert(
+                    layout_batch.id,
+                    (layout_batch.layout.clone(), layout_batch.received_ms),
+                );
             }
             output.conflicts += head_batch.conflicts;
         }

@@ -37,13 +37,13 @@ pub(super) struct Garbage {
     unreclaimed: Vec<(Instant, DeletedRange)>,
     /// A range of the family `recent` in which deleted rows take disk space. It grows until there
     /// is no other work.
-    of_recent: Option<KeyRange>,
+    recent_range: Option<KeyRange>,
 }
 
 impl Garbage {
     pub(super) fn new(undeleted: Vec<RunRows>) -> Self {
         let undeleted_bytes = if undeleted.is_empty() { 0 } else { u64::MAX };
-        Garbage { undeleted, undeleted_bytes, unreclaimed: Vec::new(), of_recent: None }
+        Garbage { undeleted, undeleted_bytes, unreclaimed: Vec::new(), recent_range: None }
     }
 
     /// Adds what removes a run from the catalogue to a batch.
@@ -72,8 +72,8 @@ impl Garbage {
             self.undeleted_bytes = self.undeleted_bytes.saturating_add(run.bytes());
         } else if is_reclaimed {
             let (from, to) = rows.all();
-            let (first, last) = self.of_recent.take().unwrap_or_else(|| rows.all());
-            self.of_recent = Some((from.min(first), to.max(last)));
+            let (first, last) = self.recent_range.take().unwrap_or_else(|| rows.all());
+            self.recent_range = Some((from.min(first), to.max(last)));
         }
     }
 
@@ -85,7 +85,7 @@ impl Garbage {
 
     /// When there is something to do. `None` if there is no garbage.
     pub(super) fn due(&self) -> Option<Instant> {
-        if !self.undeleted.is_empty() || self.of_recent.is_some() {
+        if !self.undeleted.is_empty() || self.recent_range.is_some() {
             return Some(Instant::now());
         }
         self.unreclaimed.last().map(|(due, _)| *due)
@@ -111,7 +111,7 @@ impl Garbage {
         } else if !self.undeleted.is_empty() {
             self.delete_neighbours(database, catalogue).await?;
             return Ok(true);
-        } else if let Some(range) = self.of_recent.take() {
+        } else if let Some(range) = self.recent_range.take() {
             let deleted = DeletedRange { family: family::RECENT, range, is_for_good: false };
             self.reclaim(database, deleted).await;
         }

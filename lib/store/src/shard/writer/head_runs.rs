@@ -59,7 +59,7 @@ impl HeadRuns<'_> {
                 }
             }
             block.merge(|end| end);
-            let kind = SeriesKind::of_group(group);
+            let kind = SeriesKind::for_group(group);
             let content = Content::Deltas { kind, layout: id, tier: Some(Tier::Raw) };
             self.add_block(content, Stream::Values, group, &block, layout);
             let empty = Run::new(0, content, 0, 0);

@@ -39,7 +39,7 @@ pub(super) fn put_part(
     batch: &mut Batch,
 ) -> Result<(), ShardError> {
     let directory = Directory::decode(rows.first().ok_or(index::MISSING)?)?;
-    let is_label = |name: &str| matches!(Field::of_name(name), Some(Field::Label(_)));
+    let is_label = |name: &str| matches!(Field::from_name(name), Some(Field::Label(_)));
     run.has_otlp_counters = directory.fields().iter().any(|field| is_label(&field.name));
     run.entries = directory.series_refs().into();
     run.include_times(run.start_ms + 1, run.period().to_ms);

@@ -110,7 +110,7 @@ impl<'a> Schedule<'a> {
         let mut is_clear = true;
         for tombstone in deletes.iter().filter(|one| one.at > known && one.commit.is_some()) {
             let tenant = &tombstone.delete.tenant;
-            let all = self.catalogue.of_tenant(tenant);
+            let all = self.catalogue.for_tenant(tenant);
             let runs = all.flat_map(|runs| overlapping(runs, tombstone.delete.range));
             let mut stale = runs.filter(|run| tombstone.may_affect(run)).peekable();
             is_clear &= stale.peek().is_none();

@@ -24,9 +24,9 @@ pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Resul
     for (number, (history, expected)) in groups.into_iter().zip(told.expected(from_ms)).enumerate()
     {
         let mut found: OfGroup = Default::default();
-        for of_layout in history.layouts.into_values() {
-            found.0 = (of_layout.opening.count, of_layout.opening.sum);
-            found.1 = of_layout.windows.deltas().map(|(end, delta)| (end.0, delta)).collect();
+        for layout_history in history.layouts.into_values() {
+            found.0 = (layout_history.opening.count, layout_history.opening.sum);
+            found.1 = layout_history.windows.deltas().map(|(end, delta)| (end.0, delta)).collect();
         }
         if found != expected {
             let of = |(opening, windows): &OfGroup| format!("{opening:?}, {}", windows.len());

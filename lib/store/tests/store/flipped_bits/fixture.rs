@@ -130,7 +130,7 @@ fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
     let tenant = Tenant::default();
     let layout = Layout::default();
     let mut content = DeltaSet::default();
-    let of_tenant = content.tenant(&tenant);
+    let tenant_content = content.tenant(&tenant);
     for number in 0..groups {
         let group = group(number);
         let mut windows = BTreeMap::new();
@@ -143,10 +143,10 @@ fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
             windows.insert(WindowEnd(end_ms), delta);
         }
         let id = group.id(&tenant);
-        let of_layout = of_tenant.layout(layout.id(), &layout);
-        of_layout.groups.insert(id, GroupContent { group, windows });
+        let layout_content = tenant_content.layout(layout.id(), &layout);
+        layout_content.groups.insert(id, GroupContent { group, windows });
         let time_ms = partition * PARTITION_MS + minute * 60_000 + 1;
-        of_tenant.sample(&tenant, series(number), time_ms, f64::from(number) + minute as f64);
+        tenant_content.sample(&tenant, series(number), time_ms, f64::from(number) + minute as f64);
     }
     content
 }
@@ -166,11 +166,12 @@ pub(crate) type OfGroup = ((u128, u128), Vec<(i64, Delta)>);
 
 impl Told {
     pub(crate) fn expected(&self, from_ms: i64) -> Vec<OfGroup> {
-        let of_layout = &self.content.tenants[&Tenant::default()].layouts[&Layout::default().id()];
+        let layout_content =
+            &self.content.tenants[&Tenant::default()].layouts[&Layout::default().id()];
         let of_group = |id| {
             let mut opening = (0u128, 0u128);
             let mut windows = Vec::new();
-            for (end, delta) in &of_layout.groups[&id].windows {
+            for (end, delta) in &layout_content.groups[&id].windows {
                 if end.0 <= from_ms {
                     opening.0 += u128::from(delta.count);
                     opening.1 += delta.sum;

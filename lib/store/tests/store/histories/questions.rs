@@ -52,7 +52,7 @@ pub(crate) enum Question {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    Groups(Vec<OfGroup>),
+    Groups(Vec<GroupAnswer>),
     Series(Vec<BTreeMap<i64, u64>>),
     Exemplars(Vec<BTreeMap<i64, Slowest>>),
     Found(BTreeSet<usize>),
@@ -63,7 +63,7 @@ pub(crate) enum Answer {
 }
 
 /// A group's data by layout, and the ranges in which it was deleted.
-type OfGroup = (BTreeMap<usize, Told>, Vec<(i64, i64)>);
+type GroupAnswer = (BTreeMap<usize, Told>, Vec<(i64, i64)>);
 
 /// The result of a read, or an error if the shard cannot be read now.
 pub(crate) type Asked = Result<Answer, String>;
@@ -102,12 +102,14 @@ impl Question {
                 let asked = asked.map_err(unreadable)?;
                 for depth in [Projection::default(), buckets] {
                     let less = view.group_histories(tenant, &ids, range, &depth).await;
-                    if of_depth(&less.map_err(unreadable)?, &depth) != of_depth(&asked, &depth) {
+                    if projected_values(&less.map_err(unreadable)?, &depth)
+                        != projected_values(&asked, &depth)
+                    {
                         return Ok(Answer::Wrong(format!("{depth:?} alone say something else")));
                     }
                 }
                 let told: Result<_, _> =
-                    asked.into_iter().map(|told| of_group(told, names)).collect();
+                    asked.into_iter().map(|told| group_answer(told, names)).collect();
                 told.map_or_else(Answer::Wrong, Answer::Groups)
             }
             Question::Series { tenant, series, from, to } => {
@@ -258,7 +260,7 @@ async fn find(
     let histories = view.group_histories(tenant, &ids, (from, to), &Projection::default()).await?;
     let mut numbers = BTreeSet::new();
     for (group, history) in found.iter().zip(histories) {
-        if history.layouts.values().any(|of_layout| !of_layout.windows.is_empty()) {
+        if history.layouts.values().any(|layout_history| !layout_history.windows.is_empty()) {
             let Some(number) =
                 known.iter().position(|known| (known.0, &known.1) == (group.0, &*group.1))
             else {
@@ -288,13 +290,13 @@ async fn all_exemplars(
 }
 
 /// Extracts the values that are defined under the projection `depth`.
-fn of_depth(
+fn projected_values(
     histories: &[GroupHistory],
     depth: &Projection,
 ) -> Vec<(usize, LayoutId, i64, BTreeMap<u16, u128>)> {
     let mut said = Vec::new();
     for (number, history) in histories.iter().enumerate() {
-        for (id, of_layout) in &history.layouts {
+        for (id, layout_history) in &history.layouts {
             let mut say = |end: i64, sum: Opening| {
                 let units = if depth.bounds_ns.is_none() {
                     [(0, sum.count), (1, sum.spans)].into()
@@ -305,10 +307,10 @@ fn of_depth(
                     said.push((number, *id, end, units));
                 }
             };
-            say(i64::MIN, opening(of_layout.opening.clone()));
-            for (row, end) in of_layout.windows.ends().iter().enumerate() {
+            say(i64::MIN, opening(layout_history.opening.clone()));
+            for (row, end) in layout_history.windows.ends().iter().enumerate() {
                 let mut sum = CounterSum::default();
-                of_layout.windows.add_to(row..row + 1, &mut sum);
+                layout_history.windows.add_to(row..row + 1, &mut sum);
                 say(end.0, opening(sum));
             }
         }
@@ -321,18 +323,18 @@ fn completeness(view: &View) -> Completeness {
     (told.complete_to_ms, told.live.to_vec())
 }
 
-fn of_group(told: GroupHistory, names: &Names) -> Result<OfGroup, String> {
+fn group_answer(told: GroupHistory, names: &Names) -> Result<GroupAnswer, String> {
     let mut by_layout = BTreeMap::new();
-    for (id, of_layout) in told.layouts {
-        let number = names.layout_number(id, &of_layout.layout);
+    for (id, layout_history) in told.layouts {
+        let number = names.layout_number(id, &layout_history.layout);
         let layout = number.ok_or_else(|| format!("layout {id:?} is unheard of"))?;
         let cells = |windows: &DeltaColumns| {
             windows.deltas().map(|(end, delta)| (end.0, wire::cell(&delta))).collect()
         };
         let told = Told {
-            opening: opening(of_layout.opening),
-            windows: cells(&of_layout.windows),
-            hidden: cells(&of_layout.hidden),
+            opening: opening(layout_history.opening),
+            windows: cells(&layout_history.windows),
+            hidden: cells(&layout_history.hidden),
         };
         // A layout whose rows have no data is equivalent to an absent one.
         if told != Told::default() {

@@ -16,9 +16,9 @@ pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &P
     for ((tenant, group, layout, end_ms), cell) in &plain.cells {
         let (id, group) = &names.groups(shard, *tenant)[*group];
         let layout = &names.layouts[*layout];
-        let of_layout = content.tenant(&names.tenants[*tenant]).layout(layout.id(), layout);
+        let layout_content = content.tenant(&names.tenants[*tenant]).layout(layout.id(), layout);
         let empty = || GroupContent { group: group.clone(), windows: BTreeMap::new() };
-        let windows = &mut of_layout.groups.entry(*id).or_insert_with(empty).windows;
+        let windows = &mut layout_content.groups.entry(*id).or_insert_with(empty).windows;
         windows.insert(WindowEnd(*end_ms), delta(cell));
     }
     for ((tenant, series, time_ms), bits) in &plain.points {
@@ -95,10 +95,10 @@ fn read_tenant(
     tenant: usize,
     plain: &mut Plain,
 ) -> Result<(), String> {
-    for (id, of_layout) in &content.layouts {
-        let number = names.layout_number(*id, &of_layout.layout);
+    for (id, layout_content) in &content.layouts {
+        let number = names.layout_number(*id, &layout_content.layout);
         let layout = number.ok_or_else(|| format!("layout {id:?} is unheard of"))?;
-        for (id, of_group) in &of_layout.groups {
+        for (id, of_group) in &layout_content.groups {
             let known = names.groups(shard, tenant);
             let number = known.iter().position(|known| *known == (*id, of_group.group.clone()));
             let group = number.ok_or_else(|| format!("group {id} is unheard of"))?;

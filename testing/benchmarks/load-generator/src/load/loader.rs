@@ -68,7 +68,7 @@ impl Prepared {
         let Prepared { options, generator, supply, channels } = self;
         let lasts = options.duration()?;
         let every = options.rate.map(|rate| Duration::from_secs_f64(options.spans as f64 / rate));
-        let cpu_before = cpu::of_process()?;
+        let cpu_before = cpu::process_seconds()?;
         let began = Instant::now();
         let run = Arc::new(Run {
             pace: Pace::new(lasts, every, options.requests),
@@ -83,7 +83,7 @@ impl Prepared {
             ended.context("a worker failed")??;
         }
         let seconds = began.elapsed().as_secs_f64();
-        let cpu_seconds = cpu::of_process()? - cpu_before;
+        let cpu_seconds = cpu::process_seconds()? - cpu_before;
         let mut state = run.state.lock();
         Ok(state.report(generator.catalogue(), seconds, cpu_seconds))
     }

@@ -100,7 +100,7 @@ impl HeadBatch {
                 batch.tenants.push((tenant, TenantBatch::default()));
                 return Ok(());
             }
-            let (tenant, of_tenant) =
+            let (tenant, tenant_batch) =
                 batch.tenants.last_mut().expect("a tenant section precedes all others");
             match section {
                 Section::Tenant(_) => {}
@@ -108,25 +108,27 @@ impl HeadBatch {
                     return Err(DecodeError::Bad("layout: its windows are shorter than a second"));
                 }
                 Section::Layout(id, layout) => {
-                    of_tenant.layouts.push(LayoutBatch::new(id, Arc::new(layout), received_ms));
+                    tenant_batch.layouts.push(LayoutBatch::new(id, Arc::new(layout), received_ms));
                 }
                 Section::Group { id, definition, deltas } => {
                     has_strays |= !is_home(SeriesRef::Group(id));
-                    let of_layout =
-                        of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
-                    let family = Family::of_encoded(definition).unwrap_or_default();
-                    let samples = samples_of(&family, &of_layout.layout);
+                    let layout_batch = tenant_batch
+                        .layouts
+                        .last_mut()
+                        .expect("a layout section precedes its groups");
+                    let family = Family::from_encoded(definition).unwrap_or_default();
+                    let samples = samples_of(&family, &layout_batch.layout);
                     let (days, windows) =
-                        days_of(deltas, samples, &mut of_tenant.ingested, of_layout)?;
+                        days_of(deltas, samples, &mut tenant_batch.ingested, layout_batch)?;
                     let decoded_bytes = windows * 2 * size_of::<Delta>()
                         + deltas.bytes().len() * size_of::<(u16, u64)>();
-                    of_tenant.decoded_bytes = of_tenant.decoded_bytes.max(decoded_bytes);
+                    tenant_batch.decoded_bytes = tenant_batch.decoded_bytes.max(decoded_bytes);
                     largest_group = largest_group.max(definition.len());
                     indexed_bytes += days.len().saturating_sub(1) * definition.len();
                     let group = SeriesRef::Group(id);
                     let is_indexed = |day| active_series.has(tenant, day, id.0);
-                    of_tenant.pending_index.insert(group, days, is_indexed, definition);
-                    of_layout.push(id, deltas.bytes());
+                    tenant_batch.pending_index.insert(group, days, is_indexed, definition);
+                    layout_batch.push(id, deltas.bytes());
                 }
                 Section::Series { id, labels, points } => {
                     has_strays |= !is_home(SeriesRef::Series(id));
@@ -134,10 +136,10 @@ impl HeadBatch {
                     if points.is_empty() {
                         return Ok(());
                     }
-                    of_tenant.samples.push(id, points);
+                    tenant_batch.samples.push(id, points);
                     let by_day = || points.chunk_by(|a, b| Day::of(a.0) == Day::of(b.0));
                     for of_day in by_day() {
-                        of_tenant.ingested.add(Day::of(of_day[0].0), of_day.len() as u64);
+                        tenant_batch.ingested.add(Day::of(of_day[0].0), of_day.len() as u64);
                     }
                     let Some(labels) = labels else {
                         indexed_bytes += REFERENCE_BYTES + points_bytes(points);
@@ -147,7 +149,7 @@ impl HeadBatch {
                     indexed_bytes += (days.len() - 1) * labels.len();
                     let series = SeriesRef::Series(id);
                     let is_indexed = |day| active_series.has(tenant, day, id.0);
-                    of_tenant.pending_index.insert(series, days, is_indexed, labels);
+                    tenant_batch.pending_index.insert(series, days, is_indexed, labels);
                 }
             }
             Ok(())
@@ -155,19 +157,20 @@ impl HeadBatch {
         if has_strays {
             Err(DecodeError::Bad("batch: it contains groups or series of another shard"))?;
         }
-        for (_, of_tenant) in &batch.tenants {
-            indexed_bytes += of_tenant.decoded_bytes + of_tenant.ingested.days().len() * DAY_BYTES;
+        for (_, tenant_batch) in &batch.tenants {
+            indexed_bytes +=
+                tenant_batch.decoded_bytes + tenant_batch.ingested.days().len() * DAY_BYTES;
         }
         Limit::SERIES_BYTES.check(largest_group)?;
         Limit::INDEXED_BYTES.check(indexed_bytes)?;
-        batch.tenants.retain(|(_, of_tenant)| !of_tenant.is_empty());
-        batch.tenants.iter_mut().for_each(|(_, of_tenant)| of_tenant.shrink());
+        batch.tenants.retain(|(_, tenant_batch)| !tenant_batch.is_empty());
+        batch.tenants.iter_mut().for_each(|(_, tenant_batch)| tenant_batch.shrink());
         // A tenant's references follow the whole set.
         batch.tenants.sort_by(|(a, _), (b, _)| a.cmp(b));
-        batch.tenants.dedup_by(|(later, references), (tenant, of_tenant)| {
+        batch.tenants.dedup_by(|(later, references), (tenant, tenant_batch)| {
             let is_same = later == tenant;
             if is_same {
-                *of_tenant = of_tenant.merged(references);
+                *tenant_batch = tenant_batch.merged(references);
             }
             is_same
         });
@@ -175,14 +178,14 @@ impl HeadBatch {
         Ok((batch, indexed_bytes))
     }
 
-    pub(crate) fn of_exemplars(by_group: ExemplarsByGroup) -> Self {
-        let of_tenant =
+    pub(crate) fn from_exemplars(by_group: ExemplarsByGroup) -> Self {
+        let tenant_batch =
             |(tenant, exemplars)| (tenant, TenantBatch { exemplars, ..Default::default() });
         let mut batch = HeadBatch {
-            tenants: by_group.into_iter().map(of_tenant).collect(),
+            tenants: by_group.into_iter().map(tenant_batch).collect(),
             ..Default::default()
         };
-        batch.tenants.retain(|(_, of_tenant)| !of_tenant.is_empty());
+        batch.tenants.retain(|(_, tenant_batch)| !tenant_batch.is_empty());
         batch.measure();
         batch
     }
@@ -208,10 +211,10 @@ impl HeadBatch {
     }
 
     fn measure(&mut self) {
-        for (_, of_tenant) in &self.tenants {
-            self.pending_metrics.add(of_tenant.pending_index.metrics());
+        for (_, tenant_batch) in &self.tenants {
+            self.pending_metrics.add(tenant_batch.pending_index.metrics());
         }
-        self.bytes = self.tenants.iter().map(|(_, of_tenant)| of_tenant.bytes()).sum();
+        self.bytes = self.tenants.iter().map(|(_, tenant_batch)| tenant_batch.bytes()).sum();
     }
 
     pub(crate) fn until(&self) -> u64 {
@@ -236,17 +239,17 @@ impl HeadBatch {
     }
 
     pub(crate) fn tenants(&self) -> impl Iterator<Item = (&Tenant, &TenantBatch)> {
-        self.tenants.iter().map(|(tenant, of_tenant)| (tenant, of_tenant))
+        self.tenants.iter().map(|(tenant, tenant_batch)| (tenant, tenant_batch))
     }
 }
 
 /// The days of a group's deltas (mostly one), and the number of its windows. Adds `samples` to
-/// `ingested` for each, and widens the ends of `of_layout` to include them.
+/// `ingested` for each, and widens the ends of `layout_batch` to include them.
 fn days_of(
     deltas: Deltas<'_>,
     samples: u64,
     ingested: &mut SamplesByDay,
-    of_layout: &mut LayoutBatch,
+    layout_batch: &mut LayoutBatch,
 ) -> Result<(Vec<Day>, usize), DecodeError> {
     let mut days = Vec::with_capacity(1);
     let mut windows = 0;
@@ -254,8 +257,8 @@ fn days_of(
         let day = Day::of(end.0);
         ingested.add(day, samples);
         windows += 1;
-        of_layout.first_end = end.min(of_layout.first_end);
-        of_layout.last_end = end.max(of_layout.last_end);
+        layout_batch.first_end = end.min(layout_batch.first_end);
+        layout_batch.last_end = end.max(layout_batch.last_end);
         if days.last() != Some(&day) {
             days.push(day);
         }
@@ -267,13 +270,14 @@ impl TenantBatch {
     fn is_empty(&self) -> bool {
         self.samples.is_empty()
             && self.exemplars.is_empty()
-            && self.layouts.iter().all(|of_layout| of_layout.groups.is_empty())
+            && self.layouts.iter().all(|layout_batch| layout_batch.groups.is_empty())
     }
 
     pub(crate) fn has(&self, series_ref: SeriesRef) -> bool {
         match series_ref {
             SeriesRef::Group(id) => {
-                let has = |of_layout: &LayoutBatch| of_layout.groups.binary_search(&id).is_ok();
+                let has =
+                    |layout_batch: &LayoutBatch| layout_batch.groups.binary_search(&id).is_ok();
                 self.exemplars.contains_key(&id) || self.layouts.iter().any(has)
             }
             SeriesRef::Series(id) => self.samples.get(id).is_some(),
@@ -311,10 +315,10 @@ impl TenantBatch {
     fn shrink(&mut self) {
         self.samples.shrink();
         self.pending_index.sort();
-        for of_layout in &mut self.layouts {
-            of_layout.groups.shrink_to_fit();
-            of_layout.ends.shrink_to_fit();
-            of_layout.deltas.shrink_to_fit();
+        for layout_batch in &mut self.layouts {
+            layout_batch.groups.shrink_to_fit();
+            layout_batch.ends.shrink_to_fit();
+            layout_batch.deltas.shrink_to_fit();
         }
     }
 

@@ -80,7 +80,7 @@ impl Head {
         metric: Option<&'a str>,
     ) -> impl Iterator<Item = IndexEntry<'a>> {
         let may_have = metric.is_none_or(|name| self.pending_metrics.may_contain(name));
-        let batches = may_have.then(|| self.of_tenant(tenant)).into_iter().flatten();
+        let batches = may_have.then(|| self.for_tenant(tenant)).into_iter().flatten();
         batches.flat_map(move |batch| batch.pending_index.series(metric))
     }
 
@@ -91,7 +91,7 @@ impl Head {
         id_ranges: &'a [RangeInclusive<GroupId>],
     ) -> impl Iterator<Item = IndexEntry<'a>> {
         id_ranges.iter().flat_map(move |ids| {
-            self.of_tenant(tenant).flat_map(move |batch| batch.pending_index.groups_among(ids))
+            self.for_tenant(tenant).flat_map(move |batch| batch.pending_index.groups_among(ids))
         })
     }
 
@@ -108,15 +108,15 @@ impl Head {
     /// The number of entries that are not in the index yet.
     pub(crate) fn pending_entries(&self) -> usize {
         let of_tenants = self.batches.iter().flat_map(|batch| batch.tenants());
-        of_tenants.map(|(_, of_tenant)| of_tenant.pending_index.len()).sum()
+        of_tenants.map(|(_, tenant_batch)| tenant_batch.pending_index.len()).sum()
     }
 
     pub(crate) fn has(&self, tenant: &Tenant, series_ref: SeriesRef) -> bool {
-        self.of_tenant(tenant).any(|of_tenant| of_tenant.has(series_ref))
+        self.for_tenant(tenant).any(|tenant_batch| tenant_batch.has(series_ref))
     }
 
     /// A tenant's part of each batch, in the order in which they were applied.
-    pub(crate) fn of_tenant(&self, tenant: &Tenant) -> impl Iterator<Item = &TenantBatch> {
+    pub(crate) fn for_tenant(&self, tenant: &Tenant) -> impl Iterator<Item = &TenantBatch> {
         self.batches.iter().filter_map(|batch| batch.tenant(tenant))
     }
 
@@ -142,8 +142,8 @@ impl Head {
     ) -> Vec<(GroupId, u64, Deltas<'_>)> {
         let mut all = Vec::new();
         for (entry, batch) in self.by_entry(tenant) {
-            for of_layout in batch.layouts.iter().filter(|of_layout| of_layout.id == id) {
-                all.extend(of_layout.groups().map(|(group, deltas)| (group, entry, deltas)));
+            for layout_batch in batch.layouts.iter().filter(|layout_batch| layout_batch.id == id) {
+                all.extend(layout_batch.groups().map(|(group, deltas)| (group, entry, deltas)));
             }
         }
         // The sort must be stable. It is fast, since the input consists of sorted runs.
@@ -174,7 +174,7 @@ mod tests {
         let ids = SpanIds { trace: [1; 16], span: [1; 8] };
         exemplars.add(Exemplar { duration_ns: 1, end_ms: 1, ids });
         let by_group = [(GroupId(until.into()), exemplars)].into();
-        let mut batch = HeadBatch::of_exemplars([(Tenant::default(), by_group)].into());
+        let mut batch = HeadBatch::from_exemplars([(Tenant::default(), by_group)].into());
         batch.set_until(until);
         batch
     }
@@ -192,7 +192,8 @@ mod tests {
             head.drop_until(written);
             assert!(head.batches.len() <= FEW_BATCHES + 1);
             let tenant = Tenant::default();
-            let groups = head.of_tenant(&tenant).flat_map(|of_tenant| of_tenant.exemplars.keys());
+            let groups =
+                head.for_tenant(&tenant).flat_map(|tenant_batch| tenant_batch.exemplars.keys());
             let groups: Vec<_> = groups.map(|id| id.0 as u64).collect();
             assert_eq!(groups, (written + 1..=written + 100).collect::<Vec<_>>());
         }

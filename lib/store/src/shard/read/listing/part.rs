@@ -49,7 +49,7 @@ impl<'a> PartListing<'a> {
         let with_fields = clear
             .into_iter()
             .map(|matcher| (matcher, Vec::from_iter(labels.field(matcher.name()))));
-        let search = Search::of_fields(directory, with_fields)?;
+        let search = Search::from_fields(directory, with_fields)?;
         let has_exact_terms = ambiguous.is_empty()
             && match collector.listing.subject() {
                 ListingSubject::Names => !labels.has_ambiguous(),
@@ -64,7 +64,7 @@ impl<'a> PartListing<'a> {
             directory,
             labels,
             search,
-            families: has_families.then(|| TermScan::of_field(directory, &family)),
+            families: has_families.then(|| TermScan::for_field(directory, &family)),
             has_exact_terms,
             selected: RoaringBitmap::new(),
             scans: Vec::new(),
@@ -92,7 +92,7 @@ impl<'a> PartListing<'a> {
         }
         let by_family: Vec<_> = if let Some(scan) = &self.families {
             let postings = scan.postings(&rows.rows(scan.rows()), &matching, |_| true)?;
-            let known = postings.into_iter().map(|(key, series)| (Family::of_key(&key), series));
+            let known = postings.into_iter().map(|(key, series)| (Family::from_key(&key), series));
             known.filter(|(family, _)| family.is_some()).collect()
         } else {
             let is_of_spans = matches!(data, ListedData::SpanMetrics { .. });
@@ -119,13 +119,13 @@ impl<'a> PartListing<'a> {
         for (label, field) in self.labels.fields.iter().filter(|(label, _)| !data.hides(label)) {
             match listing.subject() {
                 ListingSubject::Names if listing.wants_text(label) => {
-                    let absence = TermScan::of_absence(self.directory, &field.name);
+                    let absence = TermScan::for_absence(self.directory, &field.name);
                     self.scans.push((Some(label.to_string()), absence));
                 }
                 ListingSubject::Values(wanted) if wanted.as_str() == &**label => {
                     let bound = listing.text_bound();
                     self.scans
-                        .push((None, TermScan::of_values(self.directory, &field.name, bound)));
+                        .push((None, TermScan::for_values(self.directory, &field.name, bound)));
                 }
                 _ => {}
             }

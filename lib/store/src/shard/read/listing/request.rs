@@ -60,11 +60,11 @@ impl ListedData<'_> {
     /// The label that a field of the index becomes if no other field conflicts with it.
     pub(super) fn label_of(self, field: &str) -> Option<Cow<'_, str>> {
         match self {
-            ListedData::SpanMetrics { naming, .. } => match Field::of_name(field)? {
+            ListedData::SpanMetrics { naming, .. } => match Field::from_name(field)? {
                 Field::Family | Field::Label(_) => None,
                 field => Some(naming.label(field).into()),
             },
-            ListedData::OtlpCounters => match Field::of_name(field)? {
+            ListedData::OtlpCounters => match Field::from_name(field)? {
                 Field::Label(name) => Some(name.into()),
                 _ => None,
             },

@@ -51,7 +51,7 @@ impl<'a> ReadPlan<'a> {
                 let deleted = has_deletes.then(|| self.view.deletes.ranges_of_groups(self.tenant));
                 let mut sources =
                     Sources::new(self.request, self.range, deleted.unwrap_or_default());
-                sources.add_runs(self.view, self.tenant, SeriesKind::of_group(id));
+                sources.add_runs(self.view, self.tenant, SeriesKind::for_group(id));
                 sources
             });
             windows += sources.windows;

@@ -63,7 +63,7 @@ impl<'a> Sources<'a> {
 
     /// Adds the slices of all runs of one kind.
     pub(super) fn add_runs(&mut self, view: &'a View, tenant: &Tenant, wanted: SeriesKind) {
-        for runs in view.catalogue.of_tenant(tenant) {
+        for runs in view.catalogue.for_tenant(tenant) {
             let Content::Deltas { kind, layout: id, tier } = runs[0].content else { continue };
             if kind != wanted {
                 continue;

@@ -196,9 +196,9 @@ fn exemplar(span: &Span, label_set: LabelSet) -> Option<Exemplar> {
     let end_ms = (span.end_ns / 1_000_000) as i64;
     match label_set {
         LabelSet::Spans { .. } => Some(Exemplar { duration_ns: span.duration_ns, end_ms, ids }),
-        LabelSet::Dependencies { peer: Peer::Pod(_), .. } => Some(Exemplar::of_call(ids, end_ms)),
+        LabelSet::Dependencies { peer: Peer::Pod(_), .. } => Some(Exemplar::for_call(ids, end_ms)),
         LabelSet::Inbound { .. } => {
-            Some(Exemplar::of_call(SpanIds { span: span.parent_id?, ..ids }, end_ms))
+            Some(Exemplar::for_call(SpanIds { span: span.parent_id?, ..ids }, end_ms))
         }
         LabelSet::Dependencies { .. } | LabelSet::Instances { .. } => None,
     }

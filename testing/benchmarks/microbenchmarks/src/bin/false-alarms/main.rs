@@ -79,9 +79,9 @@ async fn watch(
     let mut incidents = BTreeMap::new();
     let mut generating = 0.0;
     for end in (0..=days * DAY).step_by(HOUR as usize) {
-        let before = cpu::of_process()?;
+        let before = cpu::process_seconds()?;
         counts.extend(regions, end);
-        generating += cpu::of_process()? - before;
+        generating += cpu::process_seconds()? - before;
         let present = Present { end_ms: START_MS + end * STEP_MS, gaps: Vec::new() };
         while !watcher.has_reached(&present) {
             watcher.follow(&counts, &present).await?;
@@ -90,7 +90,7 @@ async fn watch(
             }
         }
     }
-    let watching = cpu::of_process()? - generating;
+    let watching = cpu::process_seconds()? - generating;
     println!("CPU time: {generating:.0} s to generate, {watching:.0} s to watch and to read.\n");
     let estimated = counts.estimated.into_inner();
     if estimated > 0 {

@@ -28,7 +28,7 @@ pub(crate) async fn feed(
     flush_windows: u32,
 ) -> anyhow::Result<(Summary, Used)> {
     let began = Instant::now();
-    let before = cpu::of_other_threads()?;
+    let before = cpu::other_threads_seconds()?;
     let mut sender = BatchSender::new(store, 1);
     let mut survey = Survey::of(shape);
     let mut content = DeltaSet::default();
@@ -44,7 +44,7 @@ pub(crate) async fn feed(
     }
     let used = Used {
         seconds: began.elapsed().as_secs_f64(),
-        store_cpu_seconds: cpu::of_other_threads()? - before,
+        store_cpu_seconds: cpu::other_threads_seconds()? - before,
         batches: sender.seqs.iter().map(|seq| seq.0).sum(),
         batch_bytes: sender.bytes,
     };

@@ -45,7 +45,7 @@ pub(crate) async fn scan(
     folder::forget_pages();
     let mut rates = Vec::new();
     for _ in 0..ROUNDS {
-        let before = cpu::of_process()?;
+        let before = cpu::process_seconds()?;
         let mut pairs = 0;
         for (view, ids) in views.iter().zip(&of_shards) {
             for ids in ids.chunks(at_once) {
@@ -55,7 +55,7 @@ pub(crate) async fn scan(
             }
         }
         // The kernel counts CPU time in hundredths of a second.
-        rates.push(pairs as f64 / (cpu::of_process()? - before).max(0.01));
+        rates.push(pairs as f64 / (cpu::process_seconds()? - before).max(0.01));
     }
     let first = rates.remove(0);
     rates.sort_by(f64::total_cmp);

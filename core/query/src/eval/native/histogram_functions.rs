@@ -9,12 +9,12 @@ use crate::eval::operator::{Operand, Operator};
 use crate::native_column::points_of;
 use crate::plan::NativeFunction;
 
-pub(crate) struct OfHistograms {
+pub(crate) struct HistogramFunctions {
     pub(crate) frame: Frame,
     pub(crate) function: NativeFunction,
 }
 
-impl Operator for OfHistograms {
+impl Operator for HistogramFunctions {
     fn units(&self) -> usize {
         self.frame.rows()
     }
