@@ -117,7 +117,7 @@ impl CoreRegistry {
         }
         let Some(needing) = group_that_needs(id, &status, &metadata) else { return Ok(()) };
         let group = RaftGroupId(needing.shard);
-        Err(Rejection::NeededForMajority { group, core: name, shortage: needing.shortage.clone() })
+        Err(Rejection::NeededForQuorum { group, core: name, shortage: needing.shortage.clone() })
     }
 
     pub(crate) fn find_core(&self, wanted: &str) -> Result<u64, Rejection> {

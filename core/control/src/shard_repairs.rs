@@ -10,7 +10,7 @@ use tributary_metadata::{
 use tributary_proto::ShardId;
 use tributary_raft::{ChangeError, Cluster};
 
-use crate::status::{ClusterStatus, can_be_rebuilt, furthest_replica, has_majority};
+use crate::status::{ClusterStatus, can_be_rebuilt, furthest_replica, has_quorum};
 
 pub struct ShardRepairs {
     pub(crate) cluster: Cluster,
@@ -116,5 +116,5 @@ impl ShardRepairs {
 
 /// A rebuild that has stopped at a gap can be ordered again, although its only replica is healthy.
 fn works(shard: &ShardStatus, state: &ClusterMetadata) -> bool {
-    !shard.is_being_rebuilt && has_majority(shard, state)
+    !shard.is_being_rebuilt && has_quorum(shard, state)
 }

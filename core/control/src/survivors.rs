@@ -30,7 +30,7 @@ impl CoreRegistry {
             }
         }
         if can_change(&status, &cluster.metadata()) {
-            return Err(Rejection::HasMajority);
+            return Err(Rejection::HasQuorum);
         }
         let best_survivor = best_survivor(cluster, &status).ok_or(Rejection::NoMetadataLeft)?;
         if best_survivor != cluster.id() {

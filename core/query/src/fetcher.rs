@@ -173,8 +173,8 @@ impl Fetcher<'_> {
             return Ok((Selected::Statistic(self.computed(selector, found, &mut notes)?), notes));
         }
         let found = if samples.is_empty() {
-            match selector.leading {
-                Some(leading) => self.source.aggregate_leading(request, leading).await?,
+            match selector.top_k {
+                Some(top_k) => self.source.aggregate_top_k(request, top_k).await?,
                 None => self.source.aggregate(request).await?,
             }
         } else {
@@ -217,7 +217,7 @@ impl Fetcher<'_> {
         let steps = self.steps.count();
         if selector.steps(self.steps).count() < steps {
             let cells = found.values.len().saturating_mul(steps);
-            self.meter.check_room(cells)?;
+            self.meter.check_capacity(cells)?;
             found.repeat(steps);
         }
         let computed = Computed::new(found, steps, self.meter)?;

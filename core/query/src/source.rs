@@ -75,7 +75,7 @@ impl AggregateRequest {
 
 /// The series that `topk` or `bottomk` keeps at each evaluation time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leading {
+pub struct TopK {
     pub(crate) count: usize,
     pub(crate) kept_first: KeptFirst,
 }
@@ -336,10 +336,10 @@ pub trait SeriesSource: Send + Sync {
     }
 
     /// The same, but series that are never among the leading ones may be left out.
-    async fn aggregate_leading(
+    async fn aggregate_top_k(
         &self,
         request: &AggregateRequest,
-        _leading: Leading,
+        _top_k: TopK,
     ) -> Result<AggregatedSeries, SourceError> {
         self.aggregate(request).await
     }

@@ -197,8 +197,8 @@ fn with_pod_attributes(
     let find = |key: PodKey<'_>| pods.find(key, request.sender);
     let own_bytes = request.body.len();
     let limit_bytes = request.largest_copy();
-    let room_bytes = limit_bytes.min(MAX_BODY_BYTES).saturating_sub(own_bytes).min(MAX_POD_BYTES);
-    let added_bytes = missing_pod_bytes(&request.body, &find, room_bytes);
+    let free_bytes = limit_bytes.min(MAX_BODY_BYTES).saturating_sub(own_bytes).min(MAX_POD_BYTES);
+    let added_bytes = missing_pod_bytes(&request.body, &find, free_bytes);
     if added_bytes == 0 {
         return Ok(request);
     }

@@ -29,7 +29,7 @@ const STORE_EVERY: Duration = Duration::from_millis(500);
 const CATCHING_UP_BYTES: u64 = 8 << 20;
 /// The interval at which room is made for the tenants that have little. The others make room
 /// themselves, after each write.
-const MAKE_ROOM_EVERY: Duration = Duration::from_millis(500);
+const EVICT_EVERY: Duration = Duration::from_millis(500);
 /// How long a forwarder that stops waits for destinations that fail. A single rejection must not
 /// leave data behind.
 pub(crate) const STOP_PATIENCE: Duration = Duration::from_secs(5);
@@ -191,7 +191,7 @@ fn check_destinations(queues: &QueueSet, destinations: &[Destination]) -> Result
 /// Never returns.
 async fn keep_within_limit(queues: Arc<QueueSet>) {
     loop {
-        sleep(MAKE_ROOM_EVERY).await;
-        queues.make_room().await;
+        sleep(EVICT_EVERY).await;
+        queues.evict().await;
     }
 }

@@ -88,16 +88,16 @@ pub fn missing_pod_bytes(request: &[u8], find: FindPod<'_>, limit_bytes: usize) 
 }
 
 /// Copies a valid request of any signal, and gives each resource the attributes of its pod that it
-/// lacks. The copy grows by at most `room_bytes`, and resources beyond that stay as they are.
-pub fn add_pod_attributes(request: &[u8], find: FindPod<'_>, mut room_bytes: usize) -> Vec<u8> {
-    let mut out = Vec::with_capacity(request.len() + room_bytes);
+/// lacks. The copy grows by at most `spare_bytes`, and resources beyond that stay as they are.
+pub fn add_pod_attributes(request: &[u8], find: FindPod<'_>, mut spare_bytes: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(request.len() + spare_bytes);
     for field in fields(request).flatten() {
         let block = field.value;
-        let is_edited = field.is(REQUEST_BLOCKS) && room_bytes > 0;
+        let is_edited = field.is(REQUEST_BLOCKS) && spare_bytes > 0;
         let missing = if is_edited { missing_attributes(block, find) } else { Vec::new() };
-        let left_bytes = room_bytes.checked_sub(missing.len() + FRAME_BYTES);
+        let left_bytes = spare_bytes.checked_sub(missing.len() + FRAME_BYTES);
         if !missing.is_empty() {
-            room_bytes = left_bytes.unwrap_or(0);
+            spare_bytes = left_bytes.unwrap_or(0);
         }
         if missing.is_empty() || left_bytes.is_none() {
             out.extend_from_slice(field.whole);

@@ -113,7 +113,7 @@ impl DedupTable {
             return LookupResult::InFlight;
         }
         self.in_flight.insert_unique(hash, fingerprint, |other| other.hash_with(key));
-        self.make_room(0);
+        self.evict_for(0);
         LookupResult::New
     }
 
@@ -135,7 +135,8 @@ impl DedupTable {
     pub(crate) fn reserve(&mut self, entries: u64) {
         let max_entries = (self.options.limit_bytes / ENTRY_BYTES) as u64;
         let buckets = (self.len() + entries).min(max_entries);
-        while self.history.buckets() < buckets && self.has_room(self.history.bytes_to_add_bucket())
+        while self.history.buckets() < buckets
+            && self.has_capacity_for(self.history.bytes_to_add_bucket())
         {
             self.history.add_bucket();
         }
@@ -151,11 +152,11 @@ impl DedupTable {
         {
             return;
         }
-        self.make_room(self.history.bytes_to_push(request.answer));
+        self.evict_for(self.history.bytes_to_push(request.answer));
         self.history.push(request);
         // Without room for another bucket, look-ups get slower, but still work.
         let needs_bucket = self.history.len() > self.history.buckets();
-        if needs_bucket && self.has_room(self.history.bytes_to_add_bucket()) {
+        if needs_bucket && self.has_capacity_for(self.history.bytes_to_add_bucket()) {
             self.history.add_bucket();
         }
     }
@@ -221,15 +222,15 @@ impl DedupTable {
     }
 
     /// Removes the oldest entries until there is room for `bytes` more, or no entry is left.
-    fn make_room(&mut self, bytes: usize) {
-        while !self.has_room(bytes)
+    fn evict_for(&mut self, bytes: usize) {
+        while !self.has_capacity_for(bytes)
             && let Some(uptime) = self.history.pop()
         {
             self.evicted += u64::from(!self.has_expired(uptime));
         }
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_capacity_for(&self, bytes: usize) -> bool {
         self.bytes() + bytes <= self.options.limit_bytes
     }
 

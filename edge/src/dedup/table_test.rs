@@ -6,7 +6,7 @@ use super::*;
 
 const KEY: u64 = 7;
 const WINDOW: Duration = Duration::from_millis(100);
-const ROOMY: Options = Options { window: WINDOW, limit_bytes: 1 << 20 };
+const LARGE: Options = Options { window: WINDOW, limit_bytes: 1 << 20 };
 /// Memory of an empty table in bytes: its first page of buckets, and the lists of pages.
 const BARE: usize = (16 << 10) + 256;
 
@@ -80,7 +80,7 @@ proptest! {
         expected in 0u64..50,
         steps in prop::collection::vec(step(), 0..150),
     ) {
-        let mut table = DedupTable::new(ROOMY, KEY);
+        let mut table = DedupTable::new(LARGE, KEY);
         let mut model = Model::default();
         table.reserve(expected);
         let mut now = 1_000_u64;
@@ -142,7 +142,7 @@ proptest! {
         cut in any::<prop::sample::Index>(),
         overlap in any::<prop::sample::Index>(),
     ) {
-        let mut before = DedupTable::new(ROOMY, KEY);
+        let mut before = DedupTable::new(LARGE, KEY);
         let mut now = 0;
         let mut counted = Vec::new();
         for (fingerprint, pause) in lived {
@@ -155,7 +155,7 @@ proptest! {
         }
         let cut = cut.index(counted.len());
         let overlap = overlap.index(cut + 1);
-        let mut after = DedupTable::new(ROOMY, KEY);
+        let mut after = DedupTable::new(LARGE, KEY);
         counted[..cut].iter().for_each(|entry| after.remember(*entry));
         counted[overlap..].iter().for_each(|entry| after.remember(*entry));
         for fingerprint in 0..40 {
@@ -167,7 +167,7 @@ proptest! {
 
 #[test]
 fn a_window_ends_to_the_millisecond() {
-    let mut table = DedupTable::new(ROOMY, KEY);
+    let mut table = DedupTable::new(LARGE, KEY);
     table.remember(remembered(1, 1_000, 5));
     let known = LookupResult::Known(answer(5));
     assert_eq!(table.lookup_or_register(Fingerprint(1), Uptime(1_099)), known);
@@ -180,7 +180,7 @@ fn a_window_ends_to_the_millisecond() {
 
 #[test]
 fn a_repeat_does_not_prolong_the_window() {
-    let mut table = DedupTable::new(ROOMY, KEY);
+    let mut table = DedupTable::new(LARGE, KEY);
     table.remember(remembered(1, 0, 5));
     for now in 0..100 {
         assert_eq!(
@@ -193,7 +193,7 @@ fn a_repeat_does_not_prolong_the_window() {
 
 #[test]
 fn a_lower_uptime_does_not_bring_back_expired_entries() {
-    let mut table = DedupTable::new(ROOMY, KEY);
+    let mut table = DedupTable::new(LARGE, KEY);
     table.remember(remembered(1, 0, 5));
     assert_eq!(table.lookup_or_register(Fingerprint(2), Uptime(100)), LookupResult::New);
     assert_eq!(table.lookup_or_register(Fingerprint(1), Uptime(50)), LookupResult::New);
@@ -240,7 +240,7 @@ fn kept_boundary(table: &DedupTable) -> u64 {
 #[test]
 fn beyond_the_limit_the_oldest_are_evicted_and_counted() {
     for limit_bytes in (50_000..250_000).step_by(7_000) {
-        let mut table = DedupTable::new(Options { limit_bytes, ..ROOMY }, KEY);
+        let mut table = DedupTable::new(Options { limit_bytes, ..LARGE }, KEY);
         let most = |table: &DedupTable| assert!(table.bytes() <= limit_bytes, "{}", table.bytes());
         flood(&mut table, 7_000, most);
         let kept = table.len() as usize;
@@ -252,7 +252,7 @@ fn beyond_the_limit_the_oldest_are_evicted_and_counted() {
 #[test]
 fn reserved_buckets_take_no_more_memory_than_the_entries_need() {
     let limit_bytes = 250_000;
-    let mut table = DedupTable::new(Options { limit_bytes, ..ROOMY }, KEY);
+    let mut table = DedupTable::new(Options { limit_bytes, ..LARGE }, KEY);
     table.reserve(u64::MAX);
     assert!(table.bytes() < limit_bytes / 5, "{}", table.bytes());
     flood(&mut table, 9_000, |table| assert!(table.bytes() <= limit_bytes));
@@ -261,7 +261,7 @@ fn reserved_buckets_take_no_more_memory_than_the_entries_need() {
 
 #[test]
 fn within_the_limit_only_expired_entries_are_removed() {
-    let mut table = DedupTable::new(ROOMY, KEY);
+    let mut table = DedupTable::new(LARGE, KEY);
     // The dedup window holds ten thousand entries.
     flood(&mut table, 50_000, |_| {});
     assert_eq!(table.evicted(), 0);
@@ -271,8 +271,9 @@ fn within_the_limit_only_expired_entries_are_removed() {
 
 #[test]
 fn expired_entries_that_are_still_in_memory_do_not_count_as_evicted() {
-    let mut table = DedupTable::new(Options { limit_bytes: 250_000, ..ROOMY }, KEY);
-    let is_full = |table: &DedupTable| !table.has_room(table.history.bytes_to_push(answer(0)));
+    let mut table = DedupTable::new(Options { limit_bytes: 250_000, ..LARGE }, KEY);
+    let is_full =
+        |table: &DedupTable| !table.has_capacity_for(table.history.bytes_to_push(answer(0)));
     for n in 0.. {
         if is_full(&table) {
             break;
@@ -287,7 +288,7 @@ fn expired_entries_that_are_still_in_memory_do_not_count_as_evicted() {
 
 #[test]
 fn with_a_limit_of_zero_a_page_of_entries_is_kept() {
-    let mut table = DedupTable::new(Options { limit_bytes: 0, ..ROOMY }, KEY);
+    let mut table = DedupTable::new(Options { limit_bytes: 0, ..LARGE }, KEY);
     let most =
         |table: &DedupTable| assert!(table.bytes() <= BARE + (17 << 10), "{}", table.bytes());
     flood(&mut table, 3_000, most);
@@ -297,7 +298,7 @@ fn with_a_limit_of_zero_a_page_of_entries_is_kept() {
 #[test]
 fn fingerprints_in_flight_are_never_evicted_and_take_memory_from_the_others() {
     let limit_bytes = 250_000;
-    let mut table = DedupTable::new(Options { limit_bytes, ..ROOMY }, KEY);
+    let mut table = DedupTable::new(Options { limit_bytes, ..LARGE }, KEY);
     flood(&mut table, 5_000, |_| {});
     let registered = |n: u128| Fingerprint(1 << 100 | n);
     for n in 0..4_000 {
@@ -314,7 +315,7 @@ fn fingerprints_in_flight_are_never_evicted_and_take_memory_from_the_others() {
 #[test]
 fn large_answers_count_against_the_limit() {
     let limit_bytes = 250_000;
-    let mut table = DedupTable::new(Options { limit_bytes, ..ROOMY }, KEY);
+    let mut table = DedupTable::new(Options { limit_bytes, ..LARGE }, KEY);
     for n in 0..20_000 {
         let large = TraceResponse { accepted: u64::MAX - n, late: n, future: u64::MAX };
         let fingerprint = Fingerprint(n.into());
@@ -329,7 +330,7 @@ fn large_answers_count_against_the_limit() {
 
 #[test]
 fn an_index_range_selects_the_entries_between_two_moments() {
-    let mut table = DedupTable::new(ROOMY, KEY);
+    let mut table = DedupTable::new(LARGE, KEY);
     let entries: Vec<_> = (0..10).map(|n| remembered(n, n as u64 * 10, 1)).collect();
     entries[..4].iter().for_each(|entry| table.remember(*entry));
     let between = table.end();

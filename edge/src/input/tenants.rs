@@ -170,11 +170,11 @@ impl Tenants {
         let bytes = self.metrics.journal_bytes.get();
         let fingerprints = self.dedup.occupancy(self.running.now());
         let mut shares = tenant.shares.lock();
-        if !shares.journal.has_room(end, bytes, self.journal_limit_bytes) {
+        if !shares.journal.has_capacity(end, bytes, self.journal_limit_bytes) {
             return refuse("has filled its share of the edge's journal");
         }
         if volume == Volume::Spans
-            && !shares.fingerprints.has_room(
+            && !shares.fingerprints.has_capacity(
                 fingerprints.end,
                 fingerprints.length,
                 fingerprints.capacity,

@@ -299,8 +299,8 @@ impl Sequencer {
         #[cfg(feature = "injected-bugs")]
         injected::drop_cancelled(&mut commands);
         while !commands.is_empty() {
-            let room = IngestError::if_full(self.log.bytes(), self.journal_limit_bytes);
-            if let Err(full) = room.and(self.metrics.check_disk()) {
+            let capacity = IngestError::if_full(self.log.bytes(), self.journal_limit_bytes);
+            if let Err(full) = capacity.and(self.metrics.check_disk()) {
                 return refuse(&full, commands);
             }
             let (pending, batch) = self.next_batch(&mut commands);

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn at_the_limit_active_series_go_on_and_idle_ones_make_room() {
+    fn at_the_limit_active_series_go_on_and_idle_ones_are_evicted() {
         let began = Instant::now();
         let limit = Limit::ACTIVE_SERIES.set_to(Some(2));
         let mut active = ActiveSeries::new(began);

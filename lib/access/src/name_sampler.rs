@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tenant_with_many_services_leaves_room_for_another() {
+    fn a_tenant_with_many_services_leaves_capacity_for_another() {
         let sampler = NameSampler::default();
         let [noisy, quiet] = ["noisy", "quiet"].map(|name| Tenant::new(name).unwrap());
         for number in 0..20_000 {

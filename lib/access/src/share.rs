@@ -46,7 +46,7 @@ impl QueueShare {
 
     /// Whether the tenant may add more to a queue that ends at `end` and has `length` of its
     /// `capacity` in use.
-    pub fn has_room(&mut self, end: u64, length: u64, capacity: u64) -> bool {
+    pub fn has_capacity(&mut self, end: u64, length: u64, capacity: u64) -> bool {
         self.forget_before(end.saturating_sub(length));
         fits_share(self.held, capacity.saturating_sub(length))
     }
@@ -64,18 +64,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tenant_fills_half_of_a_queue_and_gets_room_as_the_queue_empties() {
+    fn a_tenant_fills_half_of_a_queue_and_regains_capacity_as_the_queue_empties() {
         let mut noisy = QueueShare::default();
         let mut quiet = QueueShare::default();
         let mut end = 0;
         let capacity = 6400;
-        while noisy.has_room(end, end, capacity) {
+        while noisy.has_capacity(end, end, capacity) {
             end += 10;
             noisy.add(10, end, capacity);
         }
         assert_eq!(end, 3210);
-        assert!(quiet.has_room(end, end, capacity));
-        assert!(noisy.has_room(end, end - 200, capacity));
+        assert!(quiet.has_capacity(end, end, capacity));
+        assert!(noisy.has_capacity(end, end - 200, capacity));
         assert!(noisy.runs.len() <= 33);
     }
 }

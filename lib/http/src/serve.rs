@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_make_room_and_a_known_client_keeps_its_connection() {
+    async fn strangers_are_evicted_and_a_known_client_keeps_its_connection() {
         let router = Router::new().route("/{name}", get(let_in));
         let (mut known, _stop, _served) =
             started(router, Options { max_connections: 3, ..Options::default() }).await;
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_tenant_with_most_connections_makes_room() {
+    async fn the_tenant_with_most_connections_loses_one() {
         let options = Options { max_connections: 8, ..Options::default() };
         let (mut quiet, _stop, _served) =
             started(Router::new().route("/{name}", get(let_in)), options).await;

@@ -38,17 +38,17 @@ pub fn timed_body(
         let mut waited_for_chunk = Duration::ZERO;
         while waited_for_chunk < CHUNK_TIMEOUT && !should_abort(waited) {
             let began = Instant::now();
-            let room = timeout(ASK_EVERY, send.reserve()).await;
+            let permit = timeout(ASK_EVERY, send.reserve()).await;
             waited += began.elapsed();
             waited_for_chunk += began.elapsed();
-            let Ok(room) = room else { continue };
-            let Ok(room) = room else { return };
+            let Ok(permit) = permit else { continue };
+            let Ok(permit) = permit else { return };
             let Some(chunk) = chunks.next().await else {
                 // What it holds is free before the client sees the end.
                 drop(should_abort);
-                return room.send(None);
+                return permit.send(None);
             };
-            room.send(Some(chunk));
+            permit.send(Some(chunk));
             waited_for_chunk = Duration::ZERO;
         }
     }));

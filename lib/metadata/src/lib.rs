@@ -47,4 +47,4 @@ pub use rollout::{Installation, LockRejection, Rollout, RolloutChange, UpgradeLo
 pub use rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
 pub use settings::{RetentionPolicy, Settings};
 pub use sign_outs::SignOuts;
-pub use topology::{Topology, is_majority};
+pub use topology::{Topology, is_quorum};

@@ -141,8 +141,8 @@ impl DataLoss {
         self.to_ms = self.to_ms.max(other.to_ms);
         self.shards.extend(other.shards);
         self.causes.extend(other.causes);
-        let room = MAX_EDGES.saturating_sub(self.edges.len());
-        self.edges.extend(other.edges.into_iter().take(room));
+        let free = MAX_EDGES.saturating_sub(self.edges.len());
+        self.edges.extend(other.edges.into_iter().take(free));
     }
 }
 

@@ -67,11 +67,11 @@ pub enum Rejection {
     #[error(
         "{group} has no majority without {core} ({shortage}): start the cores that are down first, or see 'When a shard is lost' in docs/guides/backup.md"
     )]
-    NeededForMajority { group: RaftGroupId, core: String, shortage: String },
+    NeededForQuorum { group: RaftGroupId, core: String, shortage: String },
     #[error(
         "the cluster has a majority, so it needs no force: use 'tributary ctl core remove' for a core that is lost"
     )]
-    HasMajority,
+    HasQuorum,
     #[error("{0} has answered within the last seconds, so it is not lost")]
     NotLost(String),
     #[error("{0} does not answer: start it, or add it to --lost if it is lost for good")]

@@ -37,6 +37,6 @@ impl Topology {
 }
 
 /// Whether more than half of the voters meet a condition.
-pub fn is_majority(voters: &BTreeSet<u64>, is_met: impl Fn(u64) -> bool) -> bool {
+pub fn is_quorum(voters: &BTreeSet<u64>, is_met: impl Fn(u64) -> bool) -> bool {
     2 * voters.iter().filter(|voter| is_met(**voter)).count() > voters.len()
 }

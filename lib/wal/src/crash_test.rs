@@ -118,7 +118,7 @@ fn a_batch_after_a_failed_truncation_begins_a_segment() {
 }
 
 #[test]
-fn a_full_disk_refuses_until_there_is_room() {
+fn a_full_disk_refuses_until_there_is_free_space() {
     let disk = MemoryDisk::new();
     let mut log = run(open(&disk)).unwrap();
     run(log.append((0..20).map(record).collect())).unwrap();
@@ -126,8 +126,8 @@ fn a_full_disk_refuses_until_there_is_room() {
         run(log.append(vec![record(n)])).unwrap();
     }
     let used = disk.used_bytes();
-    for room in 0..40 {
-        disk.set_capacity(Some(used + room));
+    for limit in 0..40 {
+        disk.set_capacity(Some(used + limit));
         let error = run(log.append(vec![Bytes::from(vec![7; 50])])).unwrap_err();
         assert!(error.is_retryable());
         assert!(matches!(error, super::LogError::Disk(error) if error.kind == ErrorKind::Full));
@@ -308,8 +308,8 @@ fn history(seed: u64) {
                 let times = rng.gen_range(1..4);
                 disk.fail(Fault { times, ..Fault::nth(on, rng.gen_range(0..3)) });
             }
-            let room = disk.used_bytes() + rng.gen_range(0..300);
-            disk.set_capacity(rng.gen_bool(0.1).then_some(room));
+            let limit = disk.used_bytes() + rng.gen_range(0..300);
+            disk.set_capacity(rng.gen_bool(0.1).then_some(limit));
             let polls = if rng.gen_bool(0.1) { rng.gen_range(1..12) } else { usize::MAX };
             if rng.gen_bool(0.15) {
                 let before = rng.gen_range(0..=log.next_index().0);

@@ -10,7 +10,7 @@ pub(crate) struct Activity {
     /// The local replica heard its leader, led itself, or voted for a candidate.
     pub(crate) leader: LastSeen,
     /// The Raft group had a leader that a majority followed.
-    pub(crate) majority: LastSeen,
+    pub(crate) quorum: LastSeen,
     /// The local replica had all committed entries.
     pub(crate) current: LastSeen,
     /// Another core was copying the local replica, or was receiving the entries after its copy.

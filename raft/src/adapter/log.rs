@@ -132,7 +132,7 @@ impl RaftLog {
                         is_logged = true;
                     }
                     if matches!(error, StreamError::Full { .. }) {
-                        self.make_room().await;
+                        self.free_log_space().await;
                     }
                     tokio::time::sleep(RETRY_BACKOFF).await;
                 }
@@ -145,7 +145,7 @@ impl RaftLog {
 
     /// Purges what the shard's last checkpoint contains, and asks for the next one. openraft cannot
     /// purge meanwhile: it waits for the write.
-    async fn make_room(&self) {
+    async fn free_log_space(&self) {
         let LocalReplica::Shard(replica) = &self.replica else { return };
         replica.log_is_full().await;
         let state = *replica.state.borrow();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::vote::leader_id_adv::LeaderId;
 use openraft::{EmptyNode, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
-use tributary_metadata::is_majority;
+use tributary_metadata::is_quorum;
 use tributary_store::{Answer, Leader, LogPosition};
 use tributary_wal::streams::MetadataKey;
 
@@ -84,8 +84,8 @@ pub(crate) fn first_members(voters: BTreeSet<u64>, learners: BTreeSet<u64>) -> S
 
 /// Whether the cores that meet a condition are a majority of the voters; during a change, of the
 /// old and of the new ones.
-pub(crate) fn is_quorum(members: &Members, is_met: impl Fn(u64) -> bool) -> bool {
-    members.get_joint_config().iter().all(|voters| is_majority(voters, &is_met))
+pub(crate) fn is_joint_quorum(members: &Members, is_met: impl Fn(u64) -> bool) -> bool {
+    members.get_joint_config().iter().all(|voters| is_quorum(voters, &is_met))
 }
 
 pub(crate) fn encode_vote(vote: &Vote) -> Bytes {

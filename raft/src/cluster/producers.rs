@@ -76,8 +76,8 @@ impl Cluster {
     }
 
     /// Whether most disks that hold a shard have room for batches.
-    pub fn has_room(&self, shard: ShardId) -> bool {
-        self.groups.has_room(shard)
+    pub fn has_disk_space(&self, shard: ShardId) -> bool {
+        self.groups.has_disk_space(shard)
     }
 
     /// Reads the local replica, once it has all that was acknowledged before this call.

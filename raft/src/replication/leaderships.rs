@@ -15,7 +15,7 @@ use tributary_proto::Timeline;
 use tributary_proto::link::{FollowerState, LedGroup, Role};
 
 use crate::adapter::instance::Instance;
-use crate::adapter::types::{StoredMembers, Vote, is_quorum};
+use crate::adapter::types::{StoredMembers, Vote, is_joint_quorum};
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
 
 /// The least time between two appends without entries. Under overload all followers lag, and more
@@ -55,10 +55,10 @@ impl RaftGroup {
         let follows = |core| self.follower(core) >= FollowerState::Behind;
         let is_confirmed = applied.leader.term == vote.leader_id.term
             && applied.leader.node == self.node.id
-            && is_quorum(members.membership(), follows);
+            && is_joint_quorum(members.membership(), follows);
         if is_confirmed {
             self.activity.leader.record();
-            self.activity.majority.record();
+            self.activity.quorum.record();
             self.activity.current.record();
         }
         Some(Leadership {
@@ -151,7 +151,7 @@ impl RaftGroup {
         let vote = Vote::new_committed(lead.term, leader);
         self.note_leader(vote);
         if *self.leaders_vote.borrow() == Some(vote) && lead.applied.is_some() {
-            self.activity.majority.record();
+            self.activity.quorum.record();
             self.take_role(lead.role());
         }
         let stage = self.stage.borrow().clone();

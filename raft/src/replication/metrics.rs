@@ -75,7 +75,7 @@ impl ReplicationMetrics {
             })
         };
         let has_no_leader =
-            |shard: &&RaftGroup| !node.is_alone() && !shard.activity.majority.is_recent();
+            |shard: &&RaftGroup| !node.is_alone() && !shard.activity.quorum.is_recent();
         let membership = node.membership();
         let others = membership.staying().filter(|(id, _)| *id != node.id);
         let requests = self.requests.lock().clone();

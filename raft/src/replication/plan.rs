@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_metadata::is_majority;
+use tributary_metadata::is_quorum;
 use tributary_ring::REPLICAS;
 
 use crate::adapter::types::Members;
@@ -71,7 +71,7 @@ impl Situation<'_> {
                 unwanted.min_by_key(|core| ((self.is_healthy)(*core), *core == self.leader));
             next.retain(|core| Some(*core) != least_useful);
         }
-        if next == *voters || !is_majority(&next, self.is_healthy) {
+        if next == *voters || !is_quorum(&next, self.is_healthy) {
             return None;
         }
         // If no other voter can become the leader, the new one joins first and becomes the leader
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn no_change_gives_the_majority_away() {
+    fn no_change_gives_the_quorum_away() {
         assert_eq!(follow(&[1, 2, 3], &[1, 2], &[2]), (vec![], 1));
     }
 

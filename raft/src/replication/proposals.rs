@@ -44,7 +44,7 @@ impl RaftGroup {
     /// takes.
     pub(crate) async fn unavailable(&self) {
         let limit = UNAVAILABLE_AFTER * self.node.election_timeout();
-        while self.node.is_alone() || self.activity.majority.is_within(limit) {
+        while self.node.is_alone() || self.activity.quorum.is_within(limit) {
             sleep(self.node.election_timeout()).await;
         }
     }

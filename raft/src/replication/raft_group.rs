@@ -82,7 +82,7 @@ impl RaftGroup {
     pub(crate) fn new(id: RaftGroupId, node: Arc<RaftNode>, stage: Stage) -> Self {
         let activity = Arc::new(Activity::default());
         // Proposals wait for the first election as for any other.
-        activity.majority.record();
+        activity.quorum.record();
         RaftGroup {
             id,
             node,

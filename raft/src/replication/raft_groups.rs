@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 use tributary_access::stored::Stored;
 use tributary_metadata::{
-    Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, SkippedEntry, is_majority,
+    Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, SkippedEntry, is_quorum,
 };
 use tributary_proto::link::{Delete, ShardProgress};
 use tributary_proto::{ProposeError, ShardId};
@@ -303,11 +303,11 @@ impl Consensus for RaftGroups {
         self.node.id
     }
 
-    fn has_room(&self, shard: ShardId) -> bool {
+    fn has_disk_space(&self, shard: ShardId) -> bool {
         let state = self.node.state();
         let placement = state.placements.get(&shard.into());
         placement.is_none_or(|placement| {
-            is_majority(&placement.voters, |core| !self.node.is_low_on_space(core))
+            is_quorum(&placement.voters, |core| !self.node.is_low_on_space(core))
         })
     }
 

@@ -30,7 +30,7 @@ enum Kind {
     /// Writes or flushes of the key-value store fail, and with them checkpoints and merges.
     TablesFail { on: Operation, kind: ErrorKind },
     /// ENOSPC, beyond a few bytes that still fit.
-    Full { room_bytes: u64 },
+    Full { free_bytes: u64 },
 }
 
 impl Trouble {
@@ -45,7 +45,7 @@ impl Trouble {
             0..3 => Kind::SyncsFail,
             3..5 => Kind::WritesTear,
             5 => Kind::NamesFail,
-            _ => Kind::Full { room_bytes: rng.gen_range(0..3_000) },
+            _ => Kind::Full { free_bytes: rng.gen_range(0..3_000) },
         };
         let times = if rng.gen_ratio(1, 3) { rng.gen_range(1..4) } else { u64::MAX };
         Trouble { kind, under, after: rng.gen_range(0..6), times }
@@ -66,7 +66,7 @@ impl Trouble {
             Kind::TablesFail { on, kind } => {
                 disk.fail(Fault { on, under: under.into(), after: 0, times, kind });
             }
-            Kind::Full { room_bytes } => disk.set_capacity(Some(disk.used_bytes() + room_bytes)),
+            Kind::Full { free_bytes } => disk.set_capacity(Some(disk.used_bytes() + free_bytes)),
         }
     }
 

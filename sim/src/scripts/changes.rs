@@ -58,7 +58,7 @@ pub(super) async fn a_core_is_not_removed_while_it_runs_or_is_needed(cores: &Cor
     sleep(Duration::from_secs(5)).await;
     assert!(matches!(
         remove().await,
-        Some(Err(ChangeError::Refused(Rejection::NeededForMajority { .. })))
+        Some(Err(ChangeError::Refused(Rejection::NeededForQuorum { .. })))
     ));
 }
 

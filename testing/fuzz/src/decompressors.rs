@@ -17,7 +17,7 @@ use crate::block_on::block_on;
 /// output are tested.
 const LIMIT_BYTES: usize = 512 << 10;
 /// The memory limit, which adds the largest state of a decoder: zstd's window and one block.
-const ROOM_BYTES: usize = LIMIT_BYTES + (9 << 20);
+const BUDGET_BYTES: usize = LIMIT_BYTES + (9 << 20);
 
 pub const CODINGS: [&str; 4] = ["gzip", "deflate", "zstd", "identity"];
 
@@ -46,8 +46,8 @@ pub fn check(data: &[u8]) {
 
 fn unpacked(coding: &'static str, parts: impl Iterator<Item = Bytes>) -> Result<Bytes, Refused> {
     let Unpacked { body, most_bytes, left_bytes } =
-        block_on(unpack(coding, LIMIT_BYTES, ROOM_BYTES, parts));
-    assert!(most_bytes <= ROOM_BYTES as u64, "{coding}: {most_bytes} bytes were held");
+        block_on(unpack(coding, LIMIT_BYTES, BUDGET_BYTES, parts));
+    assert!(most_bytes <= BUDGET_BYTES as u64, "{coding}: {most_bytes} bytes were held");
     assert_eq!(left_bytes, 0, "{coding}: bytes were not given back");
     if let Err(refused) = &body {
         let is_known = matches!(refused, Refused::BadData(_) | Refused::TooLarge);

@@ -32,15 +32,15 @@ class Watched(SpanExporter):
 
     def __init__(self, exporter):
         self.exporter, self.taken, self.batches = exporter, 0, 0
-        self.room = threading.Condition()
+        self.drained = threading.Condition()
 
     def export(self, spans):
         self.batches += 1
         batch = self.batches
         say({"batch": batch, "spans": [written(span) for span in spans]})
-        with self.room:
+        with self.drained:
             self.taken += len(spans)
-            self.room.notify_all()
+            self.drained.notify_all()
         result = self.exporter.export(spans)
         say({"batch": batch, "acked": result is SpanExportResult.SUCCESS})
         return result
@@ -97,8 +97,8 @@ def main(protocol, endpoint, service, rate, compression=None):
 
     ended, began = 0, time.monotonic()
     while not stop.wait(TICK_SECONDS):
-        with watched.room:
-            watched.room.wait_for(lambda ended=ended: ended - watched.taken < QUEUED_AT_MOST)
+        with watched.drained:
+            watched.drained.wait_for(lambda ended=ended: ended - watched.taken < QUEUED_AT_MOST)
         behind = int((time.monotonic() - began) * float(rate)) - ended
         began += max(0, behind - 200) / float(rate)  # what an outage kept back is not made up for
         for _ in range(min(behind, 200)):

@@ -127,9 +127,9 @@ impl SharedAnswers {
             PLACE_BYTES + question.uri.len() + question.encodings.len() + body_bytes
         };
         let of_tenant = all.iter().filter(|(other, _)| other.tenant == question.tenant);
-        let has_room = of_tenant.map(bytes).sum::<usize>() < MAX_BYTES / 4
+        let has_capacity = of_tenant.map(bytes).sum::<usize>() < MAX_BYTES / 4
             && all.iter().map(bytes).sum::<usize>() < MAX_BYTES;
-        has_room.then(|| all.entry(question).insert_entry(Arc::default()).get().clone())
+        has_capacity.then(|| all.entry(question).insert_entry(Arc::default()).get().clone())
     }
 }
 

@@ -96,7 +96,7 @@ fn weekends_count_and_a_partial_first_day_does_not() {
 }
 
 #[test]
-fn a_tenant_that_has_stopped_makes_room_for_another() {
+fn a_tenant_that_has_stopped_frees_space_for_another() {
     let stopped = tenant(400, |age| samples(if age > 7 { 100 } else { 0 }));
     assert_eq!(forecast(&[stopped, tenant(7, |_| samples(100))], TODAY, 100), Forecast::Never);
 }

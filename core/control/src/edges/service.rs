@@ -34,7 +34,7 @@ use crate::ha_pairs::HaPairs;
 use crate::status::{EdgeReport, EdgeReports};
 use crate::templates::TemplateLearner;
 
-const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
+const NO_QUORUM: &str = "this core cannot reach a majority of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which a `Watch` waits for a change.
@@ -88,14 +88,14 @@ impl EdgeService<'_> {
             sampled_requests,
         } = hello;
         self.check_serving()?;
-        self.check_majority()?;
+        self.check_quorum()?;
         self.check_registered(EdgeRejection::Unavailable)?;
         let id = edge_id(&edge)?;
         if is_signing_on {
             // A core that has not applied the sign-off yet would find nothing to change.
             let latest = timeout(JOIN_TIMEOUT, Box::pin(self.cluster.latest_metadata())).await;
             if !matches!(latest, Ok(Ok(_))) {
-                return Err(EdgeRejection::Elsewhere(NO_MAJORITY.into()));
+                return Err(EdgeRejection::Elsewhere(NO_QUORUM.into()));
             }
         }
         let membership = self.cluster.membership();
@@ -124,7 +124,7 @@ impl EdgeService<'_> {
             self.check_registered(EdgeRejection::Rejected)?;
             // A core that is partitioned from the others would keep the edge from learning of a
             // revoked API key.
-            self.check_majority()?;
+            self.check_quorum()?;
             let tenant_registry = registries.borrow_and_update().clone();
             let membership = self.cluster.membership();
             let is_newer = tenant_registry.version > request.registry_version;
@@ -179,7 +179,7 @@ impl EdgeService<'_> {
 
     pub(crate) async fn share_decisions(&self, request: ShareDecisions) -> Answered<ResponseKind> {
         self.check_serving()?;
-        self.check_majority()?;
+        self.check_quorum()?;
         self.check_registered(EdgeRejection::Unavailable)?;
         let request = ShareDecisions { sender: self.peer.name.to_string(), ..request };
         let shared = self.relay.share_at_leader(request).await;
@@ -197,7 +197,7 @@ impl EdgeService<'_> {
 
     pub(crate) async fn elect_replicas(&self, request: ElectReplicas) -> Answered<ResponseKind> {
         self.check_serving()?;
-        self.check_majority()?;
+        self.check_quorum()?;
         self.check_registered(EdgeRejection::Unavailable)?;
         let elected = HaPairs(self.cluster.clone()).elect(request).await;
         elected.map(ResponseKind::ElectReplicas).map_err(EdgeRejection::Unavailable)
@@ -205,7 +205,7 @@ impl EdgeService<'_> {
 
     pub(crate) async fn list_producers(&self, request: ListProducers) -> Answered<ResponseKind> {
         let edge = edge_id(&request.edge)?;
-        self.check_majority()?;
+        self.check_quorum()?;
         self.admit(&request.cluster, edge).await?;
         let producers = self.cluster.producers(self.shard(request.shard)?, edge).await;
         producers.map(ResponseKind::ListProducers).map_err(EdgeRejection::Unavailable)
@@ -213,7 +213,7 @@ impl EdgeService<'_> {
 
     pub(crate) async fn report_loss(&self, request: ReportLoss) -> Answered<ResponseKind> {
         let edge = edge_id(&request.edge)?;
-        self.check_majority()?;
+        self.check_quorum()?;
         self.admit(&request.cluster, edge).await?;
         self.cluster.report_loss(edge, request).await.map_err(EdgeRejection::Unavailable)?;
         Ok(ResponseKind::ReportLoss(Empty {}))
@@ -254,7 +254,7 @@ impl EdgeService<'_> {
         tokio::select! {
             biased;
             () = self.cluster.await_unavailable(shard) => {
-                self.check_majority()?;
+                self.check_quorum()?;
                 Ok(Err(ProposeError::Unavailable { shard, reason: ReplicationError::NoLeader.to_string() }).into())
             }
             answer = self.cluster.propose(shard, message) => {
@@ -311,7 +311,7 @@ impl EdgeService<'_> {
                 Err(EdgeRejection::Unavailable(reason.to_string()))
             }
             Ok(Err(error)) => Err(EdgeRejection::Elsewhere(error.to_string())),
-            Err(_) => Err(EdgeRejection::Elsewhere(NO_MAJORITY.into())),
+            Err(_) => Err(EdgeRejection::Elsewhere(NO_QUORUM.into())),
         }
     }
 
@@ -354,9 +354,9 @@ impl EdgeService<'_> {
 
     /// Redirects the edge if this core reaches fewer than half of the cores: the edge may reach the
     /// others.
-    fn check_majority(&self) -> Answered<()> {
+    fn check_quorum(&self) -> Answered<()> {
         if !self.cluster.reaches_half_of_cores() {
-            return Err(EdgeRejection::Elsewhere(NO_MAJORITY.into()));
+            return Err(EdgeRejection::Elsewhere(NO_QUORUM.into()));
         }
         Ok(())
     }

@@ -226,7 +226,7 @@ impl ClusterStatus {
 
     /// Why a shard refuses writes even with a leader. It is empty if the shard does not.
     fn refusal(&self, shard: u32, cores: &[CoreStatus]) -> &'static str {
-        if !self.cluster.has_room(ShardId(shard as u16)) {
+        if !self.cluster.has_disk_space(ShardId(shard as u16)) {
             "most disks that hold them are nearly full"
         } else if cores.iter().any(|core| core.blocked_shards.contains(&shard)) {
             "they have lost batches that they had acknowledged"

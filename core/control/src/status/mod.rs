@@ -15,6 +15,6 @@ pub use cluster_status::{BackupProblem, ClusterStatus};
 pub(crate) use edge_reports::{EdgeReport, EdgeReports};
 pub(crate) use metrics::NodeMetrics;
 pub(crate) use readiness::{
-    best_survivor, can_be_rebuilt, can_change, furthest_replica, group_that_needs, has_majority,
+    best_survivor, can_be_rebuilt, can_change, furthest_replica, group_that_needs, has_quorum,
     is_heard,
 };

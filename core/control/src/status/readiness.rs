@@ -1,7 +1,7 @@
 //! Whether cores and shards work, according to the cluster status.
 
 use tributary_admin_proto::{ShardStatus, StatusResponse};
-use tributary_metadata::{ClusterMetadata, Placement, RaftGroupId, id_text, is_majority};
+use tributary_metadata::{ClusterMetadata, Placement, RaftGroupId, id_text, is_quorum};
 use tributary_raft::Cluster;
 
 /// Says what this core still waits for: that the running cores reach it, and that its replicas
@@ -17,7 +17,7 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
     let needs_operator = |shard: &ShardStatus| {
         let has_stopped = shard.replicas.iter().any(|replica| replica.stopped_at.is_some());
         (has_stopped || status.cores.iter().all(|core| core.is_up))
-            && !has_majority(shard, &cluster.metadata())
+            && !has_quorum(shard, &cluster.metadata())
     };
     let shards = status.shards.iter().filter(|shard| !needs_operator(shard));
     let lagging = shards.chain(&status.metadata).filter(|group| {
@@ -32,9 +32,9 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
 
 /// A Raft group has no leader for a moment at every election, so a majority of healthy replicas
 /// counts too.
-pub(crate) fn has_majority(group: &ShardStatus, metadata: &ClusterMetadata) -> bool {
+pub(crate) fn has_quorum(group: &ShardStatus, metadata: &ClusterMetadata) -> bool {
     let placement = metadata.placements.get(&RaftGroupId(group.shard));
-    !group.leader.is_empty() || placement.is_none_or(|placement| have_majority(placement, group))
+    !group.leader.is_empty() || placement.is_none_or(|placement| have_quorum(placement, group))
 }
 
 /// A Raft group in which a core votes, and whose working replicas are no majority.
@@ -45,12 +45,12 @@ pub(crate) fn group_that_needs<'a>(
 ) -> Option<&'a ShardStatus> {
     status.raft_groups().find(|group| {
         let placement = metadata.placements.get(&RaftGroupId(group.shard));
-        placement.is_some_and(|known| known.voters.contains(&core) && !have_majority(known, group))
+        placement.is_some_and(|known| known.voters.contains(&core) && !have_quorum(known, group))
     })
 }
 
-fn have_majority(Placement { voters, .. }: &Placement, group: &ShardStatus) -> bool {
-    is_majority(voters, |core| {
+fn have_quorum(Placement { voters, .. }: &Placement, group: &ShardStatus) -> bool {
+    is_quorum(voters, |core| {
         let mut replicas = group.replicas.iter();
         replicas.any(|replica| replica.node == id_text(core) && replica.failure.is_empty())
     })
@@ -82,7 +82,7 @@ pub(crate) fn is_heard(status: &StatusResponse, id: u64) -> bool {
 
 /// Whether the cluster metadata and the states of rules have a majority.
 pub(crate) fn can_change(status: &StatusResponse, metadata: &ClusterMetadata) -> bool {
-    status.metadata.iter().chain(&status.rule_states).all(|group| has_majority(group, metadata))
+    status.metadata.iter().chain(&status.rule_states).all(|group| has_quorum(group, metadata))
 }
 
 /// The core that would begin a new cluster without the majority. All survivors choose the same one.

@@ -7,7 +7,7 @@ use tributary_admin_proto::{CoreStatus, DiskStatus, LossStatus, ShardStatus, Sta
 use tributary_metadata::{Settings, id_text};
 use tributary_raft::Cluster;
 
-use super::readiness::{best_survivor, can_be_rebuilt, can_change, group_that_needs, has_majority};
+use super::readiness::{best_survivor, can_be_rebuilt, can_change, group_that_needs, has_quorum};
 
 /// A clock may differ from that of the core that responds by this many milliseconds without a
 /// warning.
@@ -30,7 +30,7 @@ pub(super) fn warnings(cluster: &Cluster, status: &StatusResponse) -> Vec<String
             format!("queries warn of the loss {id}, and an alert fires: once all edges are connected, run 'tributary ctl loss acknowledge {id}'")
         }));
     } else {
-        warnings.push(about_lost_majority(cluster, status));
+        warnings.push(about_lost_quorum(cluster, status));
     }
     warnings.extend(about_machines(cluster, &status.cores));
     warnings
@@ -47,7 +47,7 @@ fn about_shards(
         warnings.extend(stopped.map(|replica| replica.failure.clone()));
     }
     let lost = Vec::from_iter(shards.iter().filter(|shard| {
-        !has_majority(shard, &metadata)
+        !has_quorum(shard, &metadata)
             && shard.replicas.iter().all(|replica| replica.stopped_at.is_none())
             && !shard.is_being_rebuilt
     }));
@@ -171,7 +171,7 @@ fn about_absence(cluster: &Cluster, status: &StatusResponse, id: u64) -> String 
     )
 }
 
-fn about_lost_majority(cluster: &Cluster, status: &StatusResponse) -> String {
+fn about_lost_quorum(cluster: &Cluster, status: &StatusResponse) -> String {
     let membership = cluster.membership();
     let is_lost = |core: &&CoreStatus| {
         !core.is_up && membership.id_of(&core.name).is_some_and(|id| id_text(id) == core.node)

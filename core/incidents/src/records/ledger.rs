@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_records_make_room_and_the_ledger_says_up_to_when() {
+    fn the_oldest_records_are_evicted_and_the_ledger_says_up_to_when() {
         for (count, text_bytes, kept) in [(1200, 10, 1000), (50, 100_000, 41)] {
             let mut ledger = ledger_with(count, IncidentState::Ended, text_bytes);
             assert_eq!(ledger.expire(count), count - kept);

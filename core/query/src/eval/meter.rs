@@ -37,7 +37,7 @@ impl Meter {
     }
 
     /// Checks that so many samples could be counted and allocated, without counting them.
-    pub(crate) fn check_room(&self, samples: usize) -> Result<(), Error> {
+    pub(crate) fn check_capacity(&self, samples: usize) -> Result<(), Error> {
         let used = self.counters.used.load(Ordering::Relaxed).saturating_add(samples);
         if used > self.limit {
             return Err(Error::TooManySamples { found: used, limit: self.limit });

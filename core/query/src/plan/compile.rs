@@ -20,7 +20,7 @@ use super::{
 };
 use crate::error::Error;
 use crate::parse::matchers;
-use crate::source::{Aggregation, Grouping, Leading, TimeMs};
+use crate::source::{Aggregation, Grouping, TimeMs, TopK};
 use crate::steps::Steps;
 
 /// With a greater parameter of `topk`, the source returns all series.
@@ -69,12 +69,12 @@ impl Compiler {
                 Task::Visit(expr) => self.visit(expr, &mut tasks)?,
             }
         }
-        self.note_leading(&program);
+        self.note_top_k(&program);
         Ok(program)
     }
 
     /// Marks each selector that only occurs in an expression such as `topk(10, selector)`.
-    fn note_leading(&mut self, program: &[Op]) {
+    fn note_top_k(&mut self, program: &[Op]) {
         for ops in program.windows(3) {
             let [Op::Number(count), Op::Select(id), Op::Top { kept_first, grouping }] = ops else {
                 continue;
@@ -84,8 +84,8 @@ impl Compiler {
                 && (1.0..=MAX_LEADING).contains(count)
                 && program.iter().filter(is_use).count() == 1
             {
-                let leading = Leading { count: *count as usize, kept_first: *kept_first };
-                self.selectors[id.0].leading = Some(leading);
+                let top_k = TopK { count: *count as usize, kept_first: *kept_first };
+                self.selectors[id.0].top_k = Some(top_k);
             }
         }
     }
@@ -221,7 +221,7 @@ impl Compiler {
                     function,
                     aggregation,
                     statistic: None,
-                    leading: None,
+                    top_k: None,
                 });
                 Ok(SelectorId(self.selectors.len() - 1))
             }
@@ -372,7 +372,7 @@ impl Compiler {
             function,
             aggregation,
             statistic,
-            leading: None,
+            top_k: None,
         })
     }
 

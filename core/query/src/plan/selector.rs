@@ -7,8 +7,8 @@ use super::RangeFunction;
 use super::op::{KeptFirst, Op, SelectorId};
 use crate::fine::Statistic;
 use crate::source::{
-    AggregateRequest, Aggregation, Grouping, Leading, SampleFunction, SamplesRequest, Selection,
-    TimeMs,
+    AggregateRequest, Aggregation, Grouping, SampleFunction, SamplesRequest, Selection, TimeMs,
+    TopK,
 };
 use crate::steps::Steps;
 
@@ -30,7 +30,7 @@ pub(crate) struct Selector {
     /// their fine buckets instead.
     pub(crate) statistic: Option<Statistic>,
     /// The series that are needed, if the result is only the operand of `topk` or `bottomk`.
-    pub(crate) leading: Option<Leading>,
+    pub(crate) top_k: Option<TopK>,
 }
 
 /// A query that is evaluated at regular times, whose results are the samples of a selector.
@@ -199,7 +199,7 @@ impl Plan {
             function,
             aggregation: None,
             statistic: None,
-            leading: None,
+            top_k: None,
         };
         let root = Root::Program(vec![Op::Select(SelectorId(0))]);
         Plan { root, selectors: vec![selector], ..Plan::default() }

@@ -200,7 +200,7 @@ async fn cancelled_query_is_logged_with_the_read_that_was_running() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flood_of_slow_queries_is_limited_and_leaves_room_for_other_tenants() {
+async fn flood_of_slow_queries_is_limited_and_leaves_capacity_for_other_tenants() {
     let (log, _guard) = Log::start();
     let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
     let run = |name: &str, query: &str| {
@@ -226,7 +226,7 @@ async fn flood_of_slow_queries_is_limited_and_leaves_room_for_other_tenants() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_rules_leave_room_for_slow_requests() {
+async fn slow_rules_do_not_evict_slow_requests() {
     let (log, _guard) = Log::start();
     let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
     let run = |name: &str, requester, query: &str| {

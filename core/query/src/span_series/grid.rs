@@ -2,7 +2,7 @@
 
 use tributary_store::{GroupHistory, RetentionCutoffs};
 
-use super::stretches::{Stretch, Stretches};
+use super::active_ranges::{ActiveRange, ActiveRanges};
 use crate::source::TimeMs;
 
 #[derive(Clone, Copy, Debug)]
@@ -19,18 +19,18 @@ pub(super) struct Grid {
 impl Grid {
     /// Returns the timestamps in ascending order.
     pub(super) fn times(&self, history: &GroupHistory) -> Vec<TimeMs> {
-        let mut stretches = Stretches::new(self.idle, self.complete_to, self.cutoffs);
-        stretches.begin(&history.deleted);
+        let mut active_ranges = ActiveRanges::new(self.idle, self.complete_to, self.cutoffs);
+        active_ranges.begin(&history.deleted);
         for layout_history in history.layouts.values() {
             let windows = layout_history.windows.ends().iter().zip(layout_history.windows.counts());
             for (end, _) in windows.filter(|(_, units)| **units > 0) {
-                stretches.add(layout_history.layout.window_ms().into(), end.0, end.0);
+                active_ranges.add(layout_history.layout.window_ms().into(), end.0, end.0);
             }
         }
         let mut found = Vec::new();
-        stretches.find(&mut found);
+        active_ranges.find(&mut found);
         let mut times = Vec::new();
-        for Stretch { boundaries, first, last } in found {
+        for ActiveRange { boundaries, first, last } in found {
             let mut time = first.max(boundaries.after(self.start));
             while time <= last.min(self.end) {
                 times.push(time);

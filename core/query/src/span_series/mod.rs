@@ -24,6 +24,7 @@
 //! producers, over all shards. A warning names each edge that lags by more than the engine can
 //! compensate for.
 
+mod active_ranges;
 mod beside_stored;
 mod boundaries;
 mod call_exemplars;
@@ -46,7 +47,6 @@ mod service_graph;
 mod shard_reader;
 mod sharing;
 mod statistics;
-mod stretches;
 mod sums;
 mod task;
 
@@ -80,8 +80,8 @@ use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::report::{TARGET, current_counters};
 use crate::source::{
-    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, Leading, ListedLabels,
-    SamplesRequest, Selection, Series, SeriesSet, SeriesSource, SourceError,
+    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, SamplesRequest,
+    Selection, Series, SeriesSet, SeriesSource, SourceError, TopK,
 };
 
 #[derive(Clone)]
@@ -307,13 +307,12 @@ impl SeriesSource for SpanSeries {
         self.read_sums("", request, read).await
     }
 
-    async fn aggregate_leading(
+    async fn aggregate_top_k(
         &self,
         request: &AggregateRequest,
-        leading: Leading,
+        top_k: TopK,
     ) -> Result<AggregatedSeries, SourceError> {
-        let read =
-            |source: Self| async move { source.read_aggregate(request, Some(leading)).await };
+        let read = |source: Self| async move { source.read_aggregate(request, Some(top_k)).await };
         self.read_sums("", request, read).await
     }
 

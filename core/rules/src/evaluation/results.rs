@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
 use tributary_query::source::{
-    AggregateRequest, AggregatedSeries, Leading, SamplesRequest, Selection, Series, SeriesSet,
-    SeriesSource, SourceError,
+    AggregateRequest, AggregatedSeries, SamplesRequest, Selection, Series, SeriesSet, SeriesSource,
+    SourceError, TopK,
 };
 use tributary_query::{MemoryCheck, Statistic};
 use tributary_store::Matcher;
@@ -117,13 +117,13 @@ impl SeriesSource for WithResults<'_> {
         stored.aggregate(request).await
     }
 
-    async fn aggregate_leading(
+    async fn aggregate_top_k(
         &self,
         request: &AggregateRequest,
-        leading: Leading,
+        top_k: TopK,
     ) -> Result<AggregatedSeries, SourceError> {
         let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
-        stored.aggregate_leading(request, leading).await
+        stored.aggregate_top_k(request, top_k).await
     }
 
     async fn aggregate_beside_stored(

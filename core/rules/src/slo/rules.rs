@@ -102,10 +102,10 @@ fn derived_classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
     for service in objectives.thresholds.keys() {
         for objective in objectives.of(service).into_iter().filter(|objective| objective.is_derived)
         {
-            let has_room = |(other, _, bytes): &&mut (_, _, usize)| {
+            let has_capacity = |(other, _, bytes): &&mut (_, _, usize)| {
                 *other == objective && *bytes < LISTED_BYTES
             };
-            match lists.iter_mut().find(has_room) {
+            match lists.iter_mut().find(has_capacity) {
                 Some((_, services, bytes)) => {
                     services.push(service);
                     *bytes += service.len();

@@ -37,12 +37,12 @@ impl Input {
             if input.end >= plan.end || read_bytes >= ROUND_READ_BYTES {
                 break;
             }
-            let room_bytes = if input.entries.is_empty() {
+            let free_bytes = if input.entries.is_empty() {
                 max_bytes
             } else {
                 JOINED_BYTES.min(destination.message_bytes).saturating_sub(read_bytes)
             };
-            let read = match reader.read_up_to(room_bytes, AddressedEntry::decode).await {
+            let read = match reader.read_up_to(free_bytes, AddressedEntry::decode).await {
                 Err(LogError::LargerThanAllowed { .. }) => break,
                 read => read?.filter(|(index, _)| *index < plan.end),
             };

@@ -121,12 +121,12 @@ impl<'a> Pieces<'a> {
     /// Begins to divide a message, unless its common fields are too large.
     fn enter(&mut self, message: Range<usize>) -> Result<(), BrokenWire> {
         let number = PATH[self.levels.len()];
-        let room_bytes = self.max_common_bytes - self.common_bytes();
+        let free_bytes = self.max_common_bytes - self.common_bytes();
         let mut common = Vec::new();
         for field in fields(&self.request[message.clone()]) {
             let field = field?;
             if !field.is(number) {
-                if common.len() + field.whole.len() > room_bytes {
+                if common.len() + field.whole.len() > free_bytes {
                     return Ok(());
                 }
                 common.extend_from_slice(field.whole);

@@ -126,10 +126,10 @@ impl QueueSet {
 
     /// Evicts segments until the queues are within their limit. Each comes from the largest queue
     /// of the tenant that has the most.
-    pub(crate) async fn make_room(&self) {
-        while self.needs_room() {
+    pub(crate) async fn evict(&self) {
+        while self.needs_eviction() {
             let _evicting = self.evicting.lock().await;
-            if !self.needs_room() {
+            if !self.needs_eviction() {
                 return;
             }
             let Some(queue) = self.largest_queue() else { return };
@@ -234,14 +234,14 @@ impl QueueSet {
     }
 
     /// Whether segments have to be evicted, and this tenant has at least the average.
-    pub(super) fn has_to_make_room(&self, tenant: &Tenant) -> bool {
-        self.needs_room() && {
+    pub(super) fn has_to_evict(&self, tenant: &Tenant) -> bool {
+        self.needs_eviction() && {
             let tenants = self.bytes_by_tenant();
             self.bytes_of(tenant) * tenants.len() as u64 >= tenants.values().sum::<u64>()
         }
     }
 
-    fn needs_room(&self) -> bool {
+    fn needs_eviction(&self) -> bool {
         !self.options.clients_wait && self.totals.disk_bytes.get() > self.options.limit_bytes
     }
 

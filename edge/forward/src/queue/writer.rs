@@ -162,8 +162,8 @@ impl Writer {
             .map(|new_cursors| queues.start_senders(&queue, new_cursors))
             .map_err(|error| IngestError::Queue(error.to_string()));
         admitted.into_iter().for_each(|append| append.answer(result.clone()));
-        if queues.has_to_make_room(&self.key.tenant) {
-            queues.make_room().await;
+        if queues.has_to_evict(&self.key.tenant) {
+            queues.evict().await;
         }
     }
 

@@ -73,7 +73,7 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     }
     let decisions =
         answer.decisions.iter().flat_map(|encoded| Decision::decode_all(encoded)).collect();
-    sampler.check_room().map_err(|error| error.to_string())?;
+    sampler.check_capacity().map_err(|error| error.to_string())?;
     sampler.add_decisions(decisions, false).await.map_err(|error| error.to_string())?;
     sampler.state().waiting.relay_position = answer.position;
     Ok(answer.relay == relay && !answer.has_more && own.len() < most)

@@ -116,7 +116,7 @@ impl TenantSampler {
         plain: &[u8],
         body: Bytes,
     ) -> Result<impl Future<Output = Result<(), IngestError>> + use<>, IngestError> {
-        self.check_room()?;
+        self.check_capacity()?;
         let rate = self.state().rate.add(request.items);
         let summary = self.policies().apply(plain, rate, request.arrival_ms)?;
         let forwarder = &self.environment.options.forwarder;
@@ -138,7 +138,7 @@ impl TenantSampler {
 
     /// Only released records can be evicted, so the limits are reached if the release does not keep
     /// up.
-    pub(super) fn check_room(&self) -> Result<(), IngestError> {
+    pub(super) fn check_capacity(&self) -> Result<(), IngestError> {
         if self.environment.is_above(1.0, &self.state().waiting) {
             self.hurry.notify_one();
             return Err(IngestError::Queue(

@@ -45,7 +45,7 @@ async fn only_the_tenant_that_has_the_most_loses_data_and_it_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_wait_each_tenant_leaves_room_for_the_next_and_nothing_is_dropped() {
+async fn with_wait_each_tenant_leaves_capacity_for_the_next_and_nothing_is_dropped() {
     let down = Server::down();
     let up = Server::up();
     let tenants = ["first", "second", "third"];

@@ -9,7 +9,7 @@ use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Group, GroupId, LimitedLabel, OVERFLOW};
 use tributary_span_names::ServiceTemplates;
 
-use super::room::{Capacity, Room};
+use super::capacity::{TableCapacity, TenantCapacity};
 use super::service_counts::{Admission, LabelCount, ServiceCount};
 use super::table::{Interned, Table, volatile_family};
 use crate::overflow::{OverflowLevel, overflow_group};
@@ -49,21 +49,21 @@ impl Table {
         &mut self,
         tenant: u32,
         wanted: WantedGroup<'_>,
-        capacity: Capacity,
+        capacity: TableCapacity,
     ) -> Interned {
         let WantedGroup { id, encoded, .. } = wanted;
         if let Some(slot) = self.find(id) {
             return self.interned(slot, false);
         }
-        let room = self.room(tenant, volatile_family(encoded), capacity);
+        let available = self.tenant_capacity(tenant, volatile_family(encoded), capacity);
         let service = self.services.of(tenant, encoded);
-        match self.judge(tenant, wanted, &service, room) {
+        match self.judge(tenant, wanted, &service, available) {
             Verdict::Admit(admission) => {
                 let slot = self.add(tenant, id, encoded, admission);
                 self.interned(slot, false)
             }
             Verdict::DropLabels(labels) => {
-                let may_add = !labels.is_empty() && service.exceptions < room.free();
+                let may_add = !labels.is_empty() && service.exceptions < available.free();
                 let slot = self.slot_without(tenant, encoded, &labels, may_add);
                 self.interned(slot, true)
             }
@@ -75,14 +75,14 @@ impl Table {
         tenant: u32,
         wanted: WantedGroup<'_>,
         service: &ServiceCount<'a>,
-        room: Room,
+        available: TenantCapacity,
     ) -> Verdict<'a> {
-        if room.in_table > 0 && self.remembered.has(wanted.id) {
+        if available.in_table > 0 && self.remembered.has(wanted.id) {
             return Verdict::Admit(Admission::Ordinary);
         }
         let limits = self.tenant_limits.of(&self.tenants[tenant as usize]);
         let max_values = limits.label_values;
-        let is_within_share = room.is_within_share(service.groups);
+        let is_within_share = available.is_within_share(service.groups);
         let sizes = service.labels.iter().map(|count| (count.label, count.values));
         let largest = if is_within_share { Vec::new() } else { LimitedLabel::largest(sizes) };
         let restricted = limits.restricted.get(service.name).map_or(&[][..], Vec::as_slice);
@@ -102,7 +102,7 @@ impl Table {
             new.extend(others.filter(|count| count.values >= MIN_GROWING_VALUES));
         }
         // The other half of the room for exceptions is for the groups that have lost a label.
-        if 2 * service.exceptions >= room.free() {
+        if 2 * service.exceptions >= available.free() {
             let labels = Vec::from_iter(new.iter().map(|new| new.label));
             return Verdict::DropLabels(if labels.is_empty() { largest } else { labels });
         }

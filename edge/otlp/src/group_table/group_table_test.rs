@@ -52,7 +52,7 @@ fn service_group(number: usize) -> Group {
 }
 
 #[test]
-fn a_full_tenant_keeps_its_services_apart_and_leaves_room_for_others() {
+fn a_full_tenant_keeps_its_services_apart_and_leaves_capacity_for_others() {
     let groups = GroupTable::new(100);
     let by_tenant =
         [(Tenant::new("small").unwrap(), TenantLimits::with_label_sets(3).usual)].into();

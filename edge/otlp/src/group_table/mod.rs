@@ -16,10 +16,10 @@
 //! [`Generation`] is gone. If such a request names the group, the group becomes active again.
 
 mod admission;
+mod capacity;
 mod generation;
 mod limits;
 mod remembered;
-mod room;
 mod service_counts;
 mod table;
 
@@ -32,11 +32,11 @@ use tributary_model::{GroupId, Tenant};
 
 pub use self::admission::WantedGroup;
 pub(crate) use self::admission::encode;
+use self::capacity::TableCapacity;
 pub use self::generation::Generation;
 pub(crate) use self::generation::PastGeneration;
 pub use self::limits::{GroupLimits, TenantLimits};
 use self::remembered::RememberedGroups;
-use self::room::Capacity;
 use self::table::{GroupEntry, RetiredGroups, SlotState, Table, volatile_family};
 pub use self::table::{GroupIndex, GroupNumber, Interned};
 
@@ -147,10 +147,10 @@ impl GroupTable {
         let capacity = self.capacity();
         let bytes = missing.map(|(_, encoded)| encoded.len()).sum();
         let family = volatile_family(&wanted.first()?.1)?;
-        let room = table.room(tenant_at, Some(family), capacity);
+        let available = table.tenant_capacity(tenant_at, Some(family), capacity);
         if bytes > 0
-            && !(room.in_table > 0
-                && room.used < room.limit
+            && !(available.in_table > 0
+                && available.used < available.limit
                 && table.has_bytes(tenant_at, family, bytes, capacity))
         {
             return None;
@@ -217,8 +217,8 @@ impl GroupTable {
         true
     }
 
-    fn capacity(&self) -> Capacity {
-        Capacity {
+    fn capacity(&self) -> TableCapacity {
+        TableCapacity {
             groups: self.limit,
             bytes: self.limit_bytes.load(Relaxed),
             other_bytes: self.other_bytes.load(Relaxed),

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_tenant_leaves_room_for_the_groups_of_another() {
+    fn one_tenant_leaves_capacity_for_the_groups_of_another() {
         let mut groups = RememberedGroups::default();
         for id in 0..=1000 {
             groups.add(GroupId(id.into()), id / 1000, true, 100 * ID_BYTES);

@@ -77,7 +77,7 @@ fn a_frequent_value_gets_in_during_a_flood() {
 }
 
 #[test]
-fn ids_that_come_in_bursts_leave_room_for_frequent_values() {
+fn ids_that_come_in_bursts_leave_capacity_for_frequent_values() {
     for groups in flooded_tables() {
         (0..1000).for_each(|id| _ = counted_with(&groups, &format!("names/burst-{id}/1"), 20));
         assert_eq!(counted_with(&groups, "names/login/1", 100), "names/login/1");

@@ -146,7 +146,7 @@ impl<'a> Converter<'a> {
         position: usize,
         token: Token<'_>,
     ) -> Result<Option<WrongValue>> {
-        self.make_room(match (field.kind, token) {
+        self.reserve(match (field.kind, token) {
             // Base64 with escapes is copied before it is decoded.
             (Kind::Base64, Token::Text(text)) if text.has_escapes => 2 * text.written.len(),
             (Kind::Text | Kind::Base64, Token::Text(text)) => text.written.len(),
@@ -205,7 +205,7 @@ impl<'a> Converter<'a> {
             Token::Text(text) => text,
             _ => Text { written: self.scanner.since(position), has_escapes: false },
         };
-        self.make_room(text.written.len())?;
+        self.reserve(text.written.len())?;
         scalar::put_text(&mut self.out, STRING_VALUE, text);
         Ok(())
     }
@@ -222,7 +222,7 @@ impl<'a> Converter<'a> {
     }
 
     #[inline]
-    fn make_room(&mut self, more_bytes: usize) -> Result<()> {
+    fn reserve(&mut self, more_bytes: usize) -> Result<()> {
         let needed_bytes = self.out.len() + more_bytes;
         if needed_bytes + SPARE_BYTES <= self.out.capacity() {
             return Ok(());

@@ -68,16 +68,16 @@ impl Signature {
     #[must_use]
     pub(super) fn push(&mut self, bytes: &[u8], len: usize) -> bool {
         let Some(block) = bytes.first_chunk::<BLOCK_BYTES>() else { return false };
-        let Some(room) = self.bytes.get_mut(self.len..).and_then(<[u8]>::first_chunk_mut) else {
+        let Some(free) = self.bytes.get_mut(self.len..).and_then(<[u8]>::first_chunk_mut) else {
             return self.grow(len) && self.push(bytes, len);
         };
         if len > BLOCK_BYTES {
             return self.push_long(bytes, len);
         }
-        let room: &mut [u8; AHEAD_BYTES] = room;
-        room[..BLOCK_BYTES].copy_from_slice(block);
+        let free: &mut [u8; AHEAD_BYTES] = free;
+        free[..BLOCK_BYTES].copy_from_slice(block);
         // A fixed size avoids a call of `memset`.
-        if let Some(behind) = room[len..].first_chunk_mut() {
+        if let Some(behind) = free[len..].first_chunk_mut() {
             *behind = [0u8; 8];
         }
         self.push_length(len as u16);
@@ -94,9 +94,9 @@ impl Signature {
         if self.bytes.len() < self.len + len + AHEAD_BYTES {
             self.grow(len);
         }
-        let room = &mut self.bytes[self.len..][..len + 8];
-        room[..len].copy_from_slice(part);
-        room[len..].fill(0);
+        let free = &mut self.bytes[self.len..][..len + 8];
+        free[..len].copy_from_slice(part);
+        free[len..].fill(0);
         self.push_length(len as u16);
         self.len += (len + 7) & !7;
         true

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn few_buckets_take_no_more_room_than_many() {
+    fn few_buckets_take_no_more_memory_than_many() {
         assert_eq!(size_of::<Buckets>(), 24);
     }
 }

@@ -90,7 +90,7 @@ impl ColumnFamilies for MemoryColumnFamilies {
         let OpenColumnFamilies { disk, dir, tables, .. } = &*self.opened;
         disk.act_or_fail(Operation::Flush, dir, |state, refused| {
             check_failures(tables, dir, refused)?;
-            if !state.has_room() {
+            if !state.is_within_capacity() {
                 return Err(refusal(ErrorKind::Full, Operation::Flush, dir));
             }
             tables.lock().flush();
@@ -110,7 +110,7 @@ impl ColumnFamilies for MemoryColumnFamilies {
         let export = |state: &mut DiskState| {
             let files = exported::files(&tables.lock());
             let bytes: usize = files.iter().map(|(_, bytes)| bytes.len()).sum();
-            if bytes as u64 > state.room() {
+            if bytes as u64 > state.free_bytes() {
                 return Err(refusal(ErrorKind::Full, Operation::Name, dir));
             }
             exported::store(&mut state.tree, dir, files)
@@ -182,7 +182,7 @@ impl MemorySnapshot {
 
 /// Whether a flush at close would succeed. Its error cannot be reported.
 fn can_flush(state: &mut DiskState, dir: &str) -> bool {
-    state.faults.trigger(Operation::Flush, dir).is_none() && state.has_room()
+    state.faults.trigger(Operation::Flush, dir).is_none() && state.is_within_capacity()
 }
 
 /// Fails if this call has an injected error, or if an earlier flush or write failed. A full disk is

@@ -54,7 +54,7 @@ impl Files for MemoryDisk {
     async fn replace(&self, path: &str, bytes: Bytes) -> Result<()> {
         self.act(Operation::Replace, path, |state| {
             let (folder, name) = state.tree.parent(path)?;
-            if (bytes.len() as u64) > state.room() {
+            if (bytes.len() as u64) > state.free_bytes() {
                 return Err(refusal(ErrorKind::Full, Operation::Replace, path));
             }
             let contents = Arc::new(Mutex::new(FileContents::durable(&bytes)));
@@ -180,12 +180,12 @@ impl File for MemoryFile {
                     contents.append(&bytes[..bytes.len() / 2]);
                     return Err(error);
                 }
-                // `room` locks every file, so this lock must be released first.
+                // `free_bytes` locks every file, so this lock must be released first.
                 drop(contents);
-                let room = state.room();
+                let free_bytes = state.free_bytes();
                 contents = self.contents.lock();
-                if room < bytes.len() as u64 {
-                    contents.append(&bytes[..room as usize]);
+                if free_bytes < bytes.len() as u64 {
+                    contents.append(&bytes[..free_bytes as usize]);
                     return Err(refusal(ErrorKind::Full, Operation::Append, &self.path));
                 }
                 contents.append(&bytes);

@@ -165,12 +165,12 @@ impl DiskState {
     }
 
     /// Whether the disk is within its capacity.
-    fn has_room(&self) -> bool {
+    fn is_within_capacity(&self) -> bool {
         self.capacity.is_none_or(|capacity| self.tree.used() <= capacity)
     }
 
     /// The number of free bytes.
-    fn room(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.tree.used()))
     }
 }

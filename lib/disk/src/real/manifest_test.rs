@@ -21,8 +21,8 @@ fn log_of(records: impl IntoIterator<Item = Vec<u8>>) -> (Vec<u8>, Vec<usize>) {
             if is_first {
                 starts.push(log.len());
             }
-            let room = BLOCK_BYTES - log.len() % BLOCK_BYTES - HEAD_BYTES;
-            let later = rest.split_off(room.min(rest.len()));
+            let free_bytes = BLOCK_BYTES - log.len() % BLOCK_BYTES - HEAD_BYTES;
+            let later = rest.split_off(free_bytes.min(rest.len()));
             let kind = match (is_first, later.is_empty()) {
                 (true, true) => 1,
                 (true, false) => 2,

@@ -120,8 +120,8 @@ impl Exemplars {
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let count = r.varint()?;
-        let room = r.left() / size_of::<SpanIds>();
-        let mut exemplars = Exemplars(Vec::with_capacity(room.min(count as usize)));
+        let max_count = r.left() / size_of::<SpanIds>();
+        let mut exemplars = Exemplars(Vec::with_capacity(max_count.min(count as usize)));
         let mut end_ms = 0i64;
         for _ in 0..count {
             end_ms = end_ms.wrapping_add(r.signed()?);

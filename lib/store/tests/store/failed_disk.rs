@@ -243,7 +243,7 @@ async fn an_entry_is_applied_only_after_the_log_has_synced_it_and_only_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lack_of_room_closes_nothing() {
+async fn a_full_disk_closes_nothing() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
     assert_eq!(shard.propose(1).await, Ok(Ack::Applied));
@@ -259,7 +259,7 @@ async fn a_lack_of_room_closes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lack_of_room_that_does_not_end_though_there_is_room_is_not_believed() {
+async fn a_disk_that_stays_full_though_it_has_free_space_is_not_believed() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
     assert_eq!(shard.propose(1).await, Ok(Ack::Applied));

@@ -16,7 +16,7 @@ pub struct StreamsHandle {
     pub(super) requests: mpsc::UnboundedSender<StreamRequest>,
     pub(super) compactions: mpsc::Sender<oneshot::Sender<Result<()>>>,
     /// The free bytes of the queue. Each request holds its share, which bounds the channel.
-    pub(super) room: Arc<Semaphore>,
+    pub(super) queue_capacity: Arc<Semaphore>,
     pub(super) queue_bytes: usize,
     pub(super) reader: StreamReader,
 }
@@ -28,7 +28,7 @@ pub(super) struct StreamRequest {
     /// The request's share of the queue. A lazy operation returns it as soon as it is taken from
     /// the queue: it may stay unwritten until another operation needs a sync, and that one may be
     /// waiting for the whole queue.
-    pub(super) _room: Option<OwnedSemaphorePermit>,
+    pub(super) _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl StreamRequest {
@@ -124,9 +124,9 @@ impl StreamsHandle {
     async fn send(&self, op: StreamOp, answer: Option<oneshot::Sender<Result<()>>>) -> Result<()> {
         // An operation that is larger than the queue waits until the queue is empty.
         let permits = op_bytes(&op).min(self.queue_bytes) as u32;
-        let room = Arc::clone(&self.room).acquire_many_owned(permits).await;
-        let _room = Some(room.map_err(|_| StreamError::Stopped)?);
-        let request = StreamRequest { op, answer, _room };
+        let queue_capacity = Arc::clone(&self.queue_capacity).acquire_many_owned(permits).await;
+        let _permit = Some(queue_capacity.map_err(|_| StreamError::Stopped)?);
+        let request = StreamRequest { op, answer, _permit };
         self.requests.send(request).map_err(|_| StreamError::Stopped)
     }
 }

@@ -25,7 +25,7 @@ pub struct StreamsService {
     streams: Streams,
     requests: mpsc::UnboundedReceiver<StreamRequest>,
     compactions: mpsc::Receiver<oneshot::Sender<Result<()>>>,
-    room: Arc<Semaphore>,
+    queue_capacity: Arc<Semaphore>,
     batch_bytes: usize,
     /// Operations that were taken from the queue but not written yet, in order.
     waiting: Vec<StreamRequest>,
@@ -47,12 +47,12 @@ impl StreamsService {
         let (streams, recovered) = Streams::open(files, dir, options).await?;
         let (sender, requests) = mpsc::unbounded_channel();
         let (compactions_in, compactions) = mpsc::channel(1);
-        let room = Arc::new(Semaphore::new(options.queue_bytes));
+        let queue_capacity = Arc::new(Semaphore::new(options.queue_bytes));
         let queue_bytes = options.queue_bytes;
         let handle = StreamsHandle {
             requests: sender,
             compactions: compactions_in,
-            room: Arc::clone(&room),
+            queue_capacity: Arc::clone(&queue_capacity),
             queue_bytes,
             reader: streams.reader(),
         };
@@ -61,7 +61,7 @@ impl StreamsService {
             streams,
             requests,
             compactions,
-            room,
+            queue_capacity,
             batch_bytes: BATCH_BYTES.min(segment_bytes),
             waiting: Vec::new(),
             next_copy: Instant::now(),
@@ -92,12 +92,12 @@ impl StreamsService {
                 () = sleep_until(self.next_copy), if copies => self.copy().await,
             }
             let lazy = self.waiting.iter_mut().filter(|request| request.answer.is_none());
-            lazy.for_each(|request| request._room = None);
+            lazy.for_each(|request| request._permit = None);
             if self.is_due() {
                 self.write_all().await;
             }
         }
-        self.room.close();
+        self.queue_capacity.close();
         self.requests.close();
         while self.requests.recv_many(&mut self.waiting, BATCH_OPS).await > 0 {}
         self.write_all().await;
@@ -110,8 +110,8 @@ impl StreamsService {
     /// operations.
     fn is_due(&self) -> bool {
         let is_waited_for = self.waiting.iter().any(|request| request.answer.is_some());
-        let needs_room = !self.waiting.is_empty() && self.streams.needs_room();
-        is_waited_for || needs_room || self.waiting.len() >= LAZY_OPS
+        let is_nearly_full = !self.waiting.is_empty() && self.streams.is_nearly_full();
+        is_waited_for || is_nearly_full || self.waiting.len() >= LAZY_OPS
     }
 
     async fn write_all(&mut self) {
@@ -136,8 +136,10 @@ impl StreamsService {
     /// Writes a batch and responds to its callers. Returns the lazy operations that failed, since
     /// no caller will retry them.
     async fn write(&mut self, batch: Vec<StreamRequest>) -> Vec<StreamRequest> {
-        let (ops, waiters): (Vec<_>, Vec<_>) =
-            batch.into_iter().map(|request| (request.op, (request.answer, request._room))).unzip();
+        let (ops, waiters): (Vec<_>, Vec<_>) = batch
+            .into_iter()
+            .map(|request| (request.op, (request.answer, request._permit)))
+            .unzip();
         let began = Instant::now();
         let written = self.streams.write(&ops).await;
         self.write_seconds.observe_seconds(began.elapsed());
@@ -148,12 +150,12 @@ impl StreamsService {
             vec![Err(error); ops.len()]
         });
         let mut lazy = Vec::new();
-        for ((op, (waiter, _room)), answer) in ops.into_iter().zip(waiters).zip(answers) {
+        for ((op, (waiter, _permit)), answer) in ops.into_iter().zip(waiters).zip(answers) {
             match waiter {
                 // The caller may have stopped waiting.
                 Some(waiter) => drop(waiter.send(answer)),
                 None if has_failed || answer.is_err_and(|error| error.is_retryable()) => {
-                    lazy.push(StreamRequest { op, answer: None, _room: None });
+                    lazy.push(StreamRequest { op, answer: None, _permit: None });
                 }
                 None => {}
             }

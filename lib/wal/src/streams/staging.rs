@@ -145,7 +145,7 @@ impl<'a> Staging<'a> {
         if records.is_empty() {
             return Ok(());
         }
-        self.check_room(bytes as u64, self.options.append_limit())?;
+        self.check_capacity(bytes as u64, self.options.append_limit())?;
         match draft {
             None => self.check_table(stream, row_bytes(&BTreeMap::new()))?,
             Some(draft) if draft.next < first => self.push_purge(stream, first),
@@ -189,7 +189,7 @@ impl<'a> Staging<'a> {
 
     fn restart(&mut self, stream: StreamId, next: Index) -> Result<()> {
         // A restart may need two records. Check that both fit.
-        self.check_room(2 * SMALL_BYTES, self.options.op_limit())?;
+        self.check_capacity(2 * SMALL_BYTES, self.options.op_limit())?;
         match self.draft(stream) {
             Some(Draft { first, .. }) if next < first => {
                 return Err(StreamError::Purged { stream, given: next, first });
@@ -265,10 +265,10 @@ impl<'a> Staging<'a> {
     }
 
     fn check_small(&self) -> Result<()> {
-        self.check_room(SMALL_BYTES, self.options.op_limit())
+        self.check_capacity(SMALL_BYTES, self.options.op_limit())
     }
 
-    fn check_room(&self, bytes_more: u64, limit: u64) -> Result<()> {
+    fn check_capacity(&self, bytes_more: u64, limit: u64) -> Result<()> {
         let bytes = self.bytes;
         if bytes + bytes_more > limit {
             return Err(StreamError::Full { bytes, bytes_more, limit });

@@ -93,7 +93,7 @@ impl Streams {
     }
 
     /// Whether the log is so full that lazy operations should be written now.
-    pub fn needs_room(&self) -> bool {
+    pub fn is_nearly_full(&self) -> bool {
         self.log.bytes() >= self.options.append_limit() / 4 * 3
     }
 

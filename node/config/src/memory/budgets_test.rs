@@ -32,7 +32,7 @@ fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
 }
 
 #[test]
-fn two_gib_have_room_for_the_label_sets_of_a_large_company_during_a_rollout() {
+fn two_gib_hold_the_label_sets_of_a_large_company_during_a_rollout() {
     assert!(budgets("memory: 2GiB", Role::Core, 2).groups >= 2 * 250_000);
 }
 

@@ -126,8 +126,8 @@ impl Edge {
                 format!("a duration from 1s to {most} that divides a day, such as 5s, 10s or 30s");
             checks.invalid("window", self.window, wanted);
         } else {
-            let room = Duration::ms(most.as_ms() - window.as_ms());
-            checks.within("grace", self.grace, Duration::ZERO..=room);
+            let max_grace = Duration::ms(most.as_ms() - window.as_ms());
+            checks.within("grace", self.grace, Duration::ZERO..=max_grace);
         }
         checks.section("histogram", |checks| self.histogram.check(checks));
         check_attributes("dimensions", &self.dimensions, checks);

@@ -16,7 +16,7 @@ pub(crate) struct Faults {
     /// A countdown to one write or sync that fails.
     pub(crate) fail_step: Option<Step>,
     /// Bytes that may still be written; beyond them a write fails with ENOSPC.
-    pub(crate) room_bytes: Option<u64>,
+    pub(crate) free_bytes: Option<u64>,
     /// An injected bug: `fsync` succeeds but does nothing for files whose path contains this text.
     pub(crate) ignore_sync: Option<&'static str>,
     /// An injected bug: `fsync` of a folder succeeds but does nothing.
@@ -88,10 +88,10 @@ impl Faults {
     }
 
     /// Takes space for `bytes` more bytes, and returns whether there was enough.
-    pub(super) fn take_room(&mut self, bytes: usize) -> bool {
-        let Some(room) = &mut self.room_bytes else { return true };
-        match room.checked_sub(bytes as u64) {
-            Some(left) => *room = left,
+    pub(super) fn take_space(&mut self, bytes: usize) -> bool {
+        let Some(available) = &mut self.free_bytes else { return true };
+        match available.checked_sub(bytes as u64) {
+            Some(left) => *available = left,
             None => return false,
         }
         true
@@ -146,11 +146,11 @@ mod tests {
     }
 
     #[test]
-    fn a_write_takes_room_or_none() {
-        let mut faults = Faults { room_bytes: Some(10), ..Faults::default() };
-        assert!(faults.take_room(6) && !faults.take_room(5) && faults.take_room(4));
-        faults.room_bytes = None;
-        assert!(faults.take_room(1 << 40));
+    fn a_write_takes_all_its_space_or_none() {
+        let mut faults = Faults { free_bytes: Some(10), ..Faults::default() };
+        assert!(faults.take_space(6) && !faults.take_space(5) && faults.take_space(4));
+        faults.free_bytes = None;
+        assert!(faults.take_space(1 << 40));
     }
 
     #[test]

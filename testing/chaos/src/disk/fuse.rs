@@ -26,7 +26,7 @@ const REMEMBERED: Duration = Duration::from_secs(3600);
 const BLOCK_BYTES: u32 = 4096;
 const WRITE_BYTES: u32 = 1 << 20;
 /// The space that `statfs` reports unless a fault limits it.
-const ROOM_BYTES: u64 = 1 << 40;
+const CAPACITY_BYTES: u64 = 1 << 40;
 
 pub(super) struct Fuse {
     pub(super) power: Arc<Power>,
@@ -223,7 +223,7 @@ impl Filesystem for Fuse {
         if let Some(step) = state.faults.take_step(&path) {
             return reply.error(if step.is_full { Errno::ENOSPC } else { Errno::EIO });
         }
-        if !state.faults.take_room(data.len()) {
+        if !state.faults.take_space(data.len()) {
             state.seen.refused_writes += 1;
             return reply.error(Errno::ENOSPC);
         }
@@ -302,9 +302,9 @@ impl Filesystem for Fuse {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let room = self.power.look().faults.room_bytes.unwrap_or(ROOM_BYTES);
-        let all = ROOM_BYTES;
-        let free = room / u64::from(BLOCK_BYTES);
+        let available = self.power.look().faults.free_bytes.unwrap_or(CAPACITY_BYTES);
+        let all = CAPACITY_BYTES;
+        let free = available / u64::from(BLOCK_BYTES);
         let blocks = all / u64::from(BLOCK_BYTES);
         reply.statfs(blocks, free, free, 1 << 20, 1 << 20, BLOCK_BYTES, 255, BLOCK_BYTES);
     }

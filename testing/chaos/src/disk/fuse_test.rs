@@ -100,7 +100,7 @@ async fn faults_answer_as_the_kernel_would() {
     file.write_all_at(b"x", 0).unwrap();
     assert_eq!(file.sync_all().unwrap_err().raw_os_error(), Some(5), "EIO");
     file.sync_data().unwrap();
-    power.faults(|faults| faults.room_bytes = Some(10));
+    power.faults(|faults| faults.free_bytes = Some(10));
     file.write_all_at(&[0; 10], 0).unwrap();
     assert_eq!(file.write_all_at(b"x", 0).unwrap_err().kind(), ErrorKind::StorageFull);
     drop(file);

@@ -29,7 +29,7 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
         11..=14 => Wrong { syncs: u64::MAX, ..Wrong::default() },
         15 => Wrong { within: LOG, syncs: run.rng.gen_range(1..=20), ..Wrong::default() },
         16 => Wrong { within: SHARDS, syncs: run.rng.gen_range(1..=40), ..Wrong::default() },
-        _ => Wrong { room_bytes: Some(run.rng.gen_range(0..64 << 10)), ..Wrong::default() },
+        _ => Wrong { free_bytes: Some(run.rng.gen_range(0..64 << 10)), ..Wrong::default() },
     };
     set(run, wrong)?;
     if wrong.within != JOURNAL {
@@ -71,12 +71,12 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
 struct Wrong {
     within: &'static str,
     syncs: u64,
-    room_bytes: Option<u64>,
+    free_bytes: Option<u64>,
 }
 
 impl Default for Wrong {
     fn default() -> Self {
-        Wrong { within: JOURNAL, syncs: 0, room_bytes: None }
+        Wrong { within: JOURNAL, syncs: 0, free_bytes: None }
     }
 }
 
@@ -84,7 +84,7 @@ fn set(run: &mut Run, wrong: Wrong) -> anyhow::Result<()> {
     let disk = run.place.disk().context("this mode has a disk of its own")?;
     disk.power().faults(|faults| {
         faults.fail_sync = Some(Failing { within: wrong.within, syncs: wrong.syncs });
-        faults.room_bytes = wrong.room_bytes;
+        faults.free_bytes = wrong.free_bytes;
     });
     Ok(())
 }

@@ -21,7 +21,7 @@ def config(issuer):
 
 
 @pytest.fixture(scope="module")
-def replies_without_majority(directory, config, issuer):
+def replies_without_quorum(directory, config, issuer):
     """The replies of a core that has restarted alone. Each request waits 15 s for a majority, so they run together."""
     with Cluster(directory, "ab", **config) as cluster, ThreadPoolExecutor() as pool:
         cluster.start()
@@ -42,12 +42,12 @@ def browser(core, issuer, user):
     return core.with_headers(cookie(issuer.sign_in(core.with_headers({}, tls), "platform", sub=user)), tls)
 
 
-def test_restarted_core_does_not_accept_the_cookie_of_a_user_who_has_signed_out(replies_without_majority):
-    assert replies_without_majority[READ].status in (401, 503)
+def test_restarted_core_does_not_accept_the_cookie_of_a_user_who_has_signed_out(replies_without_quorum):
+    assert replies_without_quorum[READ].status in (401, 503)
 
 
-def test_sign_out_without_a_majority_fails_but_deletes_the_cookie(replies_without_majority):
-    reply = replies_without_majority[SIGN_OUT]
+def test_sign_out_without_a_quorum_fails_but_deletes_the_cookie(replies_without_quorum):
+    reply = replies_without_quorum[SIGN_OUT]
     assert reply.status == 503
     assert "tributary-session=; Max-Age=0;" in reply.headers.get("set-cookie", "")
 

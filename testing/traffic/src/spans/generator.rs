@@ -143,16 +143,16 @@ impl Generator {
         };
         let Scratch { of_scope, span, part, .. } = &mut self.scratch;
         span.clear();
-        mark.trace_id = span.room_bytes(1, 16);
-        mark.span_id = span.room_bytes(2, 8);
+        mark.trace_id = span.reserve_bytes(1, 16);
+        mark.span_id = span.reserve_bytes(2, 8);
         // One in eight is a root; the others were called by a span, here or elsewhere.
         if !(begins_trace && rng.one_in(2)) {
-            mark.parent_id = span.room_bytes(4, 8);
+            mark.parent_id = span.reserve_bytes(4, 8);
         }
         span.text(5, &group.name);
         span.varint(6, group.kind as u64);
-        mark.start = span.room64(7);
-        mark.end = span.room64(8);
+        mark.start = span.reserve64(7);
+        mark.end = span.reserve64(8);
         self.pairs.write(span, group, &self.shape, rng);
         if group.status == Status::Error || rng.one_in(32) {
             mark.event_time = event(span, part, group);
@@ -175,7 +175,7 @@ impl Generator {
 
 fn event(span: &mut Piece, part: &mut Piece, group: &Group) -> u32 {
     part.clear();
-    let time = part.room64(1);
+    let time = part.reserve64(1);
     if group.status == Status::Error {
         part.text(2, "exception");
         part.pair(3, "exception.type", "TimeoutError");
@@ -189,8 +189,8 @@ fn event(span: &mut Piece, part: &mut Piece, group: &Group) -> u32 {
 
 fn link(span: &mut Piece, part: &mut Piece) -> (u32, u32) {
     part.clear();
-    let trace = part.room_bytes(1, 16);
-    let of = part.room_bytes(2, 8);
+    let trace = part.reserve_bytes(1, 16);
+    let of = part.reserve_bytes(2, 8);
     span.put(13, part);
     let base = (span.bytes.len() - part.bytes.len()) as u32;
     (base + trace, base + of)

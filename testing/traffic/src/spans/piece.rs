@@ -35,15 +35,15 @@ impl Piece {
     }
 
     /// Reserves space for a fixed64 that a stamp fills in, and returns its offset.
-    pub(super) fn room64(&mut self, field: u32) -> u32 {
+    pub(super) fn reserve64(&mut self, field: u32) -> u32 {
         self.tag(field, FIXED64);
-        self.room(8)
+        self.reserve(8)
     }
 
     /// Reserves space for an id that a stamp fills in, and returns its offset.
-    pub(super) fn room_bytes(&mut self, field: u32, len: usize) -> u32 {
+    pub(super) fn reserve_bytes(&mut self, field: u32, len: usize) -> u32 {
         self.head(field, len);
-        self.room(len)
+        self.reserve(len)
     }
 
     pub(super) fn text(&mut self, field: u32, text: &str) {
@@ -86,7 +86,7 @@ impl Piece {
         encode_varint(u64::from(field << 3 | wire), &mut self.bytes);
     }
 
-    fn room(&mut self, len: usize) -> u32 {
+    fn reserve(&mut self, len: usize) -> u32 {
         let at = self.bytes.len() as u32;
         self.bytes.resize(self.bytes.len() + len, 0);
         at

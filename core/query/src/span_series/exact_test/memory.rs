@@ -73,9 +73,9 @@ async fn topk_keeps_only_the_series_that_lead_and_gives_the_same_answer() {
         for operand in ["sum by (span_name) (rate($calls_total[2m]))", "rate($calls_total[2m])"] {
             let all = format!("{operator}(3, {operand} + 0)");
             let expected = ask_engine(&Engine::default(), &whole, &all, steps).await;
-            let leading = format!("{operator}(3, {operand})");
-            let found = ask_engine(&Engine::default(), &small, &leading, steps).await;
-            assert_eq!(found.value, expected.value, "{leading}");
+            let top_k = format!("{operator}(3, {operand})");
+            let found = ask_engine(&Engine::default(), &small, &top_k, steps).await;
+            assert_eq!(found.value, expected.value, "{top_k}");
         }
     }
 }

@@ -12,7 +12,7 @@ use super::step_ranges::StepRanges;
 use super::table::Table;
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::source::TimeMs;
-use crate::span_series::stretches::{Stretch, Stretches};
+use crate::span_series::active_ranges::{ActiveRange, ActiveRanges};
 
 /// With more steps, the fine buckets of one window can take megabytes, so the query's memory is
 /// checked before each is added.
@@ -55,9 +55,9 @@ pub(super) struct Adder<'a> {
     sources: Vec<Source>,
     /// The steps of the last window.
     steps: Range<usize>,
-    stretches: Stretches,
+    active_ranges: ActiveRanges,
     /// The memory for the stretches of a group.
-    found: Vec<Stretch>,
+    found: Vec<ActiveRange>,
     /// The memory for the steps at which a group has a value.
     found_steps: Vec<Range<usize>>,
     /// The current group's deleted windows.
@@ -104,7 +104,11 @@ impl<'a> Adder<'a> {
             single: None,
             sources: Vec::new(),
             steps: 0..0,
-            stretches: Stretches::new(reading.idle_ms, reading.complete_to, table.request.cutoffs),
+            active_ranges: ActiveRanges::new(
+                reading.idle_ms,
+                reading.complete_to,
+                table.request.cutoffs,
+            ),
             found: Vec::new(),
             found_steps: Vec::new(),
             hidden: Vec::new(),
@@ -175,16 +179,16 @@ impl<'a> Adder<'a> {
     }
 
     /// The steps at which the current group has a value, in ascending order.
-    fn steps_with_samples(&mut self, stretches: &[Stretch]) -> Vec<Range<usize>> {
+    fn steps_with_samples(&mut self, active_ranges: &[ActiveRange]) -> Vec<Range<usize>> {
         let mut all = std::mem::take(&mut self.found_steps);
         all.clear();
-        for stretch in stretches {
-            let ranges = self.table.ranges(stretch.boundaries.window_ms);
+        for active in active_ranges {
+            let ranges = self.table.ranges(active.boundaries.window_ms);
             let known = all.len();
-            ranges.add_steps_with(*stretch, &mut all);
-            if stretch.last > ranges.firsts[0] {
+            ranges.add_steps_with(*active, &mut all);
+            if active.last > ranges.firsts[0] {
                 self.findings.add(Findings {
-                    first_sample: Some(stretch.first.max(ranges.firsts[0] + 1)),
+                    first_sample: Some(active.first.max(ranges.firsts[0] + 1)),
                     // The earliest windows are the widest ones.
                     wider_window_ms: all.get(known).and_then(|of| ranges.wider_window_ms(of.start)),
                     has_other_bounds: false,
@@ -203,10 +207,10 @@ impl<'a> Adder<'a> {
     }
 
     /// Adds the deleted windows to the counters. They show only from the next sample on.
-    fn add_hidden(&mut self, stretches: &[Stretch]) {
+    fn add_hidden(&mut self, active_ranges: &[ActiveRange]) {
         for (layout, end, delta) in std::mem::take(&mut self.hidden) {
-            let later = stretches.iter().filter(|stretch| stretch.last >= end);
-            if let Some(next_sample) = later.map(|stretch| stretch.first.max(end)).min() {
+            let later = active_ranges.iter().filter(|active| active.last >= end);
+            if let Some(next_sample) = later.map(|active| active.first.max(end)).min() {
                 self.add(&layout, next_sample, &delta);
             }
         }
@@ -228,7 +232,7 @@ impl<'a> Adder<'a> {
 impl WindowVisitor for Adder<'_> {
     fn begin(&mut self, group: usize, deleted: &[TimeRange]) {
         self.output = self.output_of_groups[group];
-        self.stretches.begin(deleted);
+        self.active_ranges.begin(deleted);
         if self.table.sums_groups_alone() {
             self.single = Some(OutputSums::new(self.table.steps, self.table.columns.len()));
         }
@@ -237,7 +241,7 @@ impl WindowVisitor for Adder<'_> {
     #[inline(always)]
     fn window(&mut self, layout: &Arc<Layout>, first: WindowEnd, last: WindowEnd, delta: &Delta) {
         if delta.count > 0 {
-            self.stretches.add(layout.window_ms().into(), first.0, last.0);
+            self.active_ranges.add(layout.window_ms().into(), first.0, last.0);
         }
         if !self.only_counts {
             self.add(layout, last.0, delta);
@@ -247,7 +251,7 @@ impl WindowVisitor for Adder<'_> {
     fn counts(&mut self, layout: &Arc<Layout>, windows: WindowCounts<'_>) {
         let window_ms = layout.window_ms().into();
         let filled = windows.ends.iter().zip(windows.counts).filter(|(_, count)| **count > 0);
-        self.stretches.add_all(window_ms, filled.map(|(end, _)| end.0));
+        self.active_ranges.add_all(window_ms, filled.map(|(end, _)| end.0));
         if self.only_counts {
             return;
         }
@@ -293,11 +297,11 @@ impl WindowVisitor for Adder<'_> {
     }
 
     fn end(&mut self) {
-        let mut stretches = std::mem::take(&mut self.found);
-        self.stretches.find(&mut stretches);
-        self.add_hidden(&stretches);
-        let steps = self.steps_with_samples(&stretches);
-        self.found = stretches;
+        let mut active_ranges = std::mem::take(&mut self.found);
+        self.active_ranges.find(&mut active_ranges);
+        self.add_hidden(&active_ranges);
+        let steps = self.steps_with_samples(&active_ranges);
+        self.found = active_ranges;
         if !steps.is_empty() {
             self.allocate_output();
         }

@@ -6,14 +6,14 @@ use parking_lot::Mutex;
 use tributary_model::{Labels, METRIC_NAME, Metric};
 
 use super::job::Finish;
-use super::leaders::Leaders;
 use super::output_sums::OutputSums;
 use super::reader::SumsReader;
 use super::request::{Content, Target};
 use super::table::Table;
+use super::top_k::TopKCandidates;
 use crate::eval::KeyOf;
 use crate::fine::Statistic;
-use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, Leading, SourceError};
+use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, SourceError, TopK};
 use crate::span_series::requested_series::RequestedSeries;
 
 /// The series of one output: one, or the buckets of a classic histogram.
@@ -55,23 +55,23 @@ impl SumsReader<'_> {
         if wanted.columns.is_empty() {
             return Ok(AggregatedSeries::default());
         }
-        if let Some(leading) = self.leading {
-            return self.leading_floats(request, target, wanted, leading).await;
+        if let Some(top_k) = self.top_k {
+            return self.top_k_floats(request, target, wanted, top_k).await;
         }
         let finish: Finish<_> = Arc::new(move |_, sums, table| wanted.rows(sums, table));
         let outputs = self.add_up(request, (target, Content::Values), finish).await?;
         Ok(AggregatedSeries { bounds, ..series(outputs) })
     }
 
-    async fn leading_floats(
+    async fn top_k_floats(
         &mut self,
         request: AggregateRequest,
         target: Target,
         wanted: Wanted,
-        leading: Leading,
+        top_k: TopK,
     ) -> Result<AggregatedSeries, SourceError> {
-        let leaders = Arc::new(Mutex::new(Leaders::new(leading)));
-        let shared = Arc::clone(&leaders);
+        let candidates = Arc::new(Mutex::new(TopKCandidates::new(top_k)));
+        let shared = Arc::clone(&candidates);
         let drops_name = !request.function.is_latest();
         let finish: Finish<()> = Arc::new(move |labels, sums, table| {
             // Labels decide between equal values, so they have to be those that the engine sees.
@@ -81,7 +81,7 @@ impl SumsReader<'_> {
             shared.lock().add(labels, rows);
         });
         self.add_up(request, (target, Content::Values), finish).await?;
-        Ok(series(leaders.lock().take()))
+        Ok(series(candidates.lock().take()))
     }
 
     /// Computes a statistic of the fine buckets of each output.

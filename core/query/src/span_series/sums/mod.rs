@@ -17,7 +17,6 @@ mod deleted;
 mod floats;
 mod histograms;
 mod job;
-mod leaders;
 mod members;
 mod needed_windows;
 mod output_index;
@@ -29,6 +28,7 @@ mod rebucketing;
 mod request;
 mod step_ranges;
 mod table;
+mod top_k;
 mod units;
 
 use tributary_model::{Family, METRIC_NAME, Metric, Naming};
@@ -44,7 +44,7 @@ use super::SpanSeries;
 use super::requested_series::RequestedSeries;
 use crate::fine::{FineHistograms, Pack, Statistic};
 use crate::source::{
-    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, Leading, SourceError,
+    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SourceError, TopK,
 };
 
 /// Some of the series that a selector matches, which one request adds up. Most selectors have only
@@ -61,7 +61,7 @@ impl SpanSeries {
     pub(super) async fn read_aggregate(
         &self,
         request: &AggregateRequest,
-        leading: Option<Leading>,
+        top_k: Option<TopK>,
     ) -> Result<AggregatedSeries, SourceError> {
         let mut reader = SumsReader::open(self, request).await?;
         let parts = self.parts(&request.matchers);
@@ -70,7 +70,7 @@ impl SpanSeries {
             && !matches!(metric, Metric::Buckets | Metric::Native)
             && exact_name(&request.matchers).is_some()
         {
-            reader.leading = leading;
+            reader.top_k = top_k;
         }
         let mut answer = match reader.aggregated(request, &parts).await? {
             Some(answer) => answer,

@@ -14,7 +14,7 @@ use super::planner::{doubtful_labels, lacking_label};
 use super::reason::NeedsLabelSets;
 use super::request::{Content, Origin, SumsRequest, Target};
 use crate::report::TARGET;
-use crate::source::{AggregateRequest, Leading, Selection, SourceError, TimeMs};
+use crate::source::{AggregateRequest, Selection, SourceError, TimeMs, TopK};
 use crate::span_series::lag::Lag;
 use crate::span_series::nodes::OpenShards;
 use crate::span_series::reading::Reading;
@@ -25,7 +25,7 @@ pub(in crate::span_series) struct SumsReader<'a> {
     pub(super) reading: Reading,
     pub(super) findings: Findings,
     /// If only these outputs are needed.
-    pub(super) leading: Option<Leading>,
+    pub(super) top_k: Option<TopK>,
     selection: Selection,
     range_ms: TimeMs,
     shards: OpenShards,
@@ -53,7 +53,7 @@ impl<'a> SumsReader<'a> {
             source,
             reading: source.reading(&shards, &request.tenant, lag.complete_to),
             findings: Findings::default(),
-            leading: None,
+            top_k: None,
             range_ms: request.function.range_ms(),
             cutoffs: shards.cutoffs(&selection),
             selection,
@@ -134,7 +134,7 @@ impl<'a> SumsReader<'a> {
     }
 
     fn job(&self, request: SumsRequest) -> Result<Arc<Job>, SourceError> {
-        Job::new(request, &self.source.options, &self.shards.views, self.leading.is_none())
+        Job::new(request, &self.source.options, &self.shards.views, self.top_k.is_none())
     }
 
     /// The inner error is a label that the request needs and the aggregates lack.

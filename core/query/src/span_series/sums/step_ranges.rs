@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use crate::eval::Samples;
 use crate::source::{AggregateRequest, SampleFunction, TimeMs};
+use crate::span_series::active_ranges::ActiveRange;
 use crate::span_series::boundaries::Boundaries;
-use crate::span_series::stretches::Stretch;
 
 /// The ranges of all steps, for the windows of one width. A range has the windows, and the samples,
 /// with `first < end <= last`. Both of its ends are boundaries, and both ascend from step to step.
@@ -68,9 +68,9 @@ impl StepRanges {
     }
 
     /// Adds the steps whose ranges have samples of a stretch to `found`.
-    pub(super) fn add_steps_with(&self, stretch: Stretch, found: &mut Vec<Range<usize>>) {
-        let start = self.lasts.partition_point(|last| *last < stretch.first);
-        let end = self.firsts.partition_point(|first| *first < stretch.last);
+    pub(super) fn add_steps_with(&self, active: ActiveRange, found: &mut Vec<Range<usize>>) {
+        let start = self.lasts.partition_point(|last| *last < active.first);
+        let end = self.firsts.partition_point(|first| *first < active.last);
         if self.has_empty_ranges {
             let filled = (start..end).filter(|step| self.firsts[*step] < self.lasts[*step]);
             found.extend(filled.map(|step| step..step + 1));

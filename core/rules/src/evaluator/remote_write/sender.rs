@@ -208,11 +208,11 @@ impl Search {
 /// Takes the requests for two halves from a budget. Returns false if less than `reserve` would
 /// remain.
 fn spend(budget: &mut usize, reserve: usize) -> bool {
-    let has_room = *budget >= reserve + 2;
-    if has_room {
+    let has_capacity = *budget >= reserve + 2;
+    if has_capacity {
         *budget -= 2;
     }
-    has_room
+    has_capacity
 }
 
 fn count_samples(series: &[SeriesPoints]) -> u64 {

@@ -122,7 +122,7 @@ fn the_pods_of_a_service_share_their_cached_operations() {
 }
 
 #[test]
-fn instances_leave_room_for_the_groups_of_spans() {
+fn instances_leave_capacity_for_the_groups_of_spans() {
     let mut walker = TestWalker::with_limit(&Config::default(), 40);
     let named = (0..1000)
         .filter(|pod| series(&mut walker, &pod_request(*pod))[0].contains("instance=\"shop-"))
@@ -133,7 +133,7 @@ fn instances_leave_room_for_the_groups_of_spans() {
 }
 
 #[test]
-fn an_instance_leaves_the_overflow_group_when_there_is_room() {
+fn an_instance_leaves_the_overflow_group_when_there_is_capacity() {
     let mut walker = TestWalker::new(&Config::default());
     let mut is_named_with = |limit: usize, pod| {
         walker.groups.set_tenant_limits(TenantLimits::with_label_sets(limit));

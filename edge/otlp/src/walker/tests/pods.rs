@@ -55,13 +55,13 @@ fn a_resource_gets_what_it_lacks_from_the_pod_that_it_names_or_else_from_the_sen
             assert_eq!(labels(&bytes, Some(&|_| None)).get(WORKLOAD), None);
 
             // A forwarded request gets the same attributes.
-            let room_bytes = missing_pod_bytes(&bytes, &find, usize::MAX);
-            let completed = add_pod_attributes(&bytes, &find, room_bytes);
+            let spare_bytes = missing_pod_bytes(&bytes, &find, usize::MAX);
+            let completed = add_pod_attributes(&bytes, &find, spare_bytes);
             assert_eq!(labels(&completed, None), found);
-            assert!(completed.len() <= bytes.len() + room_bytes);
+            assert!(completed.len() <= bytes.len() + spare_bytes);
             assert_eq!(missing_pod_bytes(&completed, &find, usize::MAX), 0);
             assert_eq!(missing_pod_bytes(b"\x0a\x02\x12\x00", &find, usize::MAX), 0, "no items");
-            assert_eq!(add_pod_attributes(&bytes, &find, room_bytes / 2), bytes);
+            assert_eq!(add_pod_attributes(&bytes, &find, spare_bytes / 2), bytes);
         }
     }
 }

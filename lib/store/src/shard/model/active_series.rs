@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_finds_room_beside_one_that_has_filled_the_cache() {
+    fn a_tenant_gets_capacity_beside_one_that_has_filled_the_cache() {
         let mut cache = ActiveSeriesCache::default();
         cache.advance_to(NOON_MS);
         let small = Tenant::new("small").unwrap();
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backfill_leaves_room_for_the_current_day() {
+    fn a_backfill_leaves_capacity_for_the_current_day() {
         let mut cache = ActiveSeriesCache::default();
         for day in -1000..10 {
             receive(&mut cache, NOON_MS, Day(day), 100);

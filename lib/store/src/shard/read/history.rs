@@ -119,14 +119,14 @@ impl WindowVisitor for HistoryBuilder<'_> {
 
     #[inline]
     fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
-        if self.has_room() {
+        if self.admit_window() {
             let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
             history.windows.add(end, delta, classic.as_deref().map(column_of));
         }
     }
 
     fn hidden(&mut self, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
-        if self.has_room() {
+        if self.admit_window() {
             let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
             history.hidden.add(end, delta, classic.as_deref().map(column_of));
         }
@@ -176,7 +176,7 @@ impl HistoryBuilder<'_> {
 
     /// Counts a window, and returns whether it may be added.
     #[inline]
-    fn has_room(&mut self) -> bool {
+    fn admit_window(&mut self) -> bool {
         self.windows += 1;
         if self.windows.is_multiple_of(WINDOWS_PER_CHECK) {
             self.check_size();

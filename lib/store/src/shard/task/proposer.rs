@@ -56,7 +56,7 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Whether the shard's disks have room for batches. Other commands always pass, since they are
     /// small or free space.
-    fn has_room(&self, shard: ShardId) -> bool;
+    fn has_disk_space(&self, shard: ShardId) -> bool;
 
     /// Whether an operator has decided that all replicas discard the data of an entry, which none
     /// of them could apply.
@@ -83,7 +83,7 @@ pub(crate) struct Proposer {
 /// An entry ends with the command that reaches this size in bytes before compression, so that it
 /// can be sent to replicas quickly.
 const ENTRY_BYTES: usize = 512 << 10;
-const NO_ROOM: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
+const NO_DISK_SPACE: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
 /// Most commands in an entry.
 const ENTRY_COMMANDS: usize = 256;
 /// Batches wait for others only this fraction of the time that watermarks do. An edge that flushes
@@ -110,8 +110,8 @@ impl Proposer {
             };
             // A caller may have gone away; it will propose its command again.
             match request {
-                ProposerRequest::Proposal(proposal) if self.lacks_room_for(&proposal) => {
-                    let _ = proposal.answer.send(Err(self.unavailable(&NO_ROOM)));
+                ProposerRequest::Proposal(proposal) if self.lacks_disk_space_for(&proposal) => {
+                    let _ = proposal.answer.send(Err(self.unavailable(&NO_DISK_SPACE)));
                 }
                 ProposerRequest::Proposal(first) => next = self.propose_waiting(first).await,
                 ProposerRequest::Delete(deletion, candidates, waiter) => {
@@ -143,7 +143,7 @@ impl Proposer {
                 ProposerRequest::Proposal(proposal)
                     if !is_alone(&proposal.command.command)
                         && payload_bytes(&proposal.command.command) < ENTRY_BYTES
-                        && !self.lacks_room_for(&proposal) =>
+                        && !self.lacks_disk_space_for(&proposal) =>
                 {
                     deadline = deadline.min(deadline_of(&proposal, delay));
                     bytes += payload_bytes(&proposal.command.command);
@@ -178,11 +178,11 @@ impl Proposer {
         }
     }
 
-    fn lacks_room_for(&self, proposal: &Proposal) -> bool {
+    fn lacks_disk_space_for(&self, proposal: &Proposal) -> bool {
         matches!(
             proposal.command.command,
             ShardCommand::FromEdge(ProducerMessage::Batch(_)) | ShardCommand::FromEvaluator { .. }
-        ) && !self.consensus.has_room(self.shard)
+        ) && !self.consensus.has_disk_space(self.shard)
     }
 
     /// Proposes an entry, and returns the answer to each of its commands.

@@ -275,7 +275,7 @@ impl ShardService {
             return Err(ShardError::Replaced);
         }
         self.storage.confirm_current().await?;
-        self.wait_for_room().await?;
+        self.apply_backpressure().await?;
         let mut answers = Vec::new();
         for (index, record) in self.log.read(Index(self.state.view.applied), until).await? {
             answers.push(self.apply_record(index, &record)?);
@@ -334,7 +334,7 @@ impl ShardService {
 
     /// Lets the writer work while the head is far too large. Returns an error if the last checkpoint
     /// failed.
-    async fn wait_for_room(&mut self) -> Result<(), ShardError> {
+    async fn apply_backpressure(&mut self) -> Result<(), ShardError> {
         while self.is_head_full() && self.retry.is_none() {
             self.begin_work().await;
             if !matches!(self.writer, WriterSlot::Busy(_)) {

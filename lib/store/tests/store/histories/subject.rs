@@ -144,7 +144,7 @@ impl Subject {
     pub(crate) fn trouble(&self, trouble: Trouble) {
         let Some(disk) = self.memory_disk() else { return };
         match trouble.what {
-            Ill::NoRoom => disk.set_capacity(Some(0)),
+            Ill::NoSpace => disk.set_capacity(Some(0)),
             Ill::Fails { on, kind, after, times } => {
                 let of_shard = trouble.shard.map(|shard| format!("shards/{shard:05}"));
                 let under = match on {

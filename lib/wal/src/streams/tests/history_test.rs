@@ -69,8 +69,8 @@ fn trouble(rng: &mut StdRng, disk: &MemoryDisk) {
         let times = rng.gen_range(1..4);
         disk.fail(Fault { times, ..Fault::nth(on, rng.gen_range(0..3)) });
     }
-    let room = disk.used_bytes() + rng.gen_range(0..500);
-    disk.set_capacity(rng.gen_bool(0.05).then_some(room));
+    let limit = disk.used_bytes() + rng.gen_range(0..500);
+    disk.set_capacity(rng.gen_bool(0.05).then_some(limit));
 }
 
 /// Random operations, some of which are invalid.

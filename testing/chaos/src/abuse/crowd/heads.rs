@@ -93,14 +93,14 @@ fn calls(head_bytes: u32, filling: Filling) -> Vec<u8> {
 
 fn block(head_bytes: usize, filling: Filling) -> Vec<u8> {
     let mut block = frames::export_block();
-    let room = head_bytes.saturating_sub(OTHER_FIELDS);
+    let free_bytes = head_bytes.saturating_sub(OTHER_FIELDS);
     match filling {
         Filling::Long => {
-            let value = vec![b'a'; room.saturating_sub(frames::FIELD_BYTES)];
+            let value = vec![b'a'; free_bytes.saturating_sub(frames::FIELD_BYTES)];
             frames::field(b"x-long", &value, &mut block);
         }
         Filling::Many => {
-            for number in 0..room / (NAME_BYTES + frames::FIELD_BYTES) {
+            for number in 0..free_bytes / (NAME_BYTES + frames::FIELD_BYTES) {
                 frames::field(format!("x-{number:04}").as_bytes(), b"", &mut block);
             }
         }

@@ -115,7 +115,7 @@ impl Draw<'_> {
         self.is_troubled = true;
         let shard = self.rng.gen_ratio(3, 4).then(|| self.rng.gen_range(0..SHARDS));
         if self.rng.gen_ratio(1, 4) {
-            return Step::Trouble(Trouble { shard: None, what: Ill::NoRoom });
+            return Step::Trouble(Trouble { shard: None, what: Ill::NoSpace });
         }
         if self.rng.gen_ratio(1, 3) {
             return Step::Trouble(Trouble { shard: None, what: self.log_fails() });

@@ -178,7 +178,7 @@ pub(crate) struct Trouble {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Ill {
     Fails { on: Operation, kind: ErrorKind, after: u64, times: u64 },
-    NoRoom,
+    NoSpace,
 }
 
 impl History {

@@ -12,10 +12,10 @@ use tributary_model::Labels;
 use super::floats::Rows;
 use crate::eval::order;
 use crate::plan::KeptFirst;
-use crate::source::Leading;
+use crate::source::TopK;
 
-pub(super) struct Leaders {
-    leading: Leading,
+pub(super) struct TopKCandidates {
+    top_k: TopK,
     /// The leading outputs of each step so far. The last of them is on top. An output is freed when
     /// no step has it any more.
     steps: Vec<BinaryHeap<Place>>,
@@ -27,14 +27,14 @@ struct Place {
     output: Arc<(Labels, Rows)>,
 }
 
-impl Leaders {
-    pub(super) fn new(leading: Leading) -> Self {
-        Leaders { leading, steps: Vec::new() }
+impl TopKCandidates {
+    pub(super) fn new(top_k: TopK) -> Self {
+        TopKCandidates { top_k, steps: Vec::new() }
     }
 
     /// Among equal values, the outputs whose labels sort first are kept, as in the engine.
     pub(super) fn add(&mut self, labels: Labels, rows: Rows) {
-        let Leading { count, kept_first } = self.leading;
+        let TopK { count, kept_first } = self.top_k;
         self.steps.resize_with(rows.values.len(), BinaryHeap::new);
         let output = Arc::new((labels, rows));
         let (labels, Rows { values, present }) = &*output;

@@ -12,7 +12,7 @@ use crate::source::TimeMs;
 
 /// Collects the windows of one group after the other.
 #[derive(Debug)]
-pub(super) struct Stretches {
+pub(super) struct ActiveRanges {
     idle_ms: TimeMs,
     /// The longest time between two windows of a run.
     max_gap_ms: TimeMs,
@@ -24,7 +24,7 @@ pub(super) struct Stretches {
 
 /// The samples at all boundaries in `first..=last`, which both are boundaries.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stretch {
+pub(super) struct ActiveRange {
     pub(super) boundaries: Boundaries,
     pub(super) first: TimeMs,
     pub(super) last: TimeMs,
@@ -40,7 +40,7 @@ struct Run {
     latest_end: TimeMs,
 }
 
-impl Stretches {
+impl ActiveRanges {
     pub(super) fn new(
         idle_ms: TimeMs,
         complete_to: Option<TimeMs>,
@@ -48,7 +48,7 @@ impl Stretches {
     ) -> Self {
         // Without an idle time, each window would be a run of its own, and nobody needs the gaps.
         let max_gap_ms = if idle_ms > 0 { idle_ms } else { TimeMs::MAX };
-        Stretches {
+        ActiveRanges {
             idle_ms,
             max_gap_ms,
             complete_to,
@@ -97,7 +97,7 @@ impl Stretches {
     }
 
     /// Replaces `found` by the group's stretches. They are in any order, and may overlap.
-    pub(super) fn find(&self, found: &mut Vec<Stretch>) {
+    pub(super) fn find(&self, found: &mut Vec<ActiveRange>) {
         found.clear();
         let Some(newest) = self.runs.iter().map(|run| run.last_end).max() else { return };
         // After the completeness time, missing data does not mean that there were no spans.
@@ -110,10 +110,10 @@ impl Stretches {
             let first = first_end.saturating_sub(boundaries.width_at(first_end));
             let last = last_end.saturating_add(idle_ms).min(until.max(last_end));
             let begun = found.len();
-            found.push(Stretch { boundaries, first, last: boundaries.at_or_before(last) });
+            found.push(ActiveRange { boundaries, first, last: boundaries.at_or_before(last) });
             for deleted in self.deleted.iter().filter(|range| !range.contains(first_end)) {
                 let whole = found.split_off(begun);
-                found.extend(whole.into_iter().flat_map(|stretch| stretch.without(*deleted)));
+                found.extend(whole.into_iter().flat_map(|active| active.without(*deleted)));
             }
         }
     }
@@ -127,12 +127,12 @@ impl Stretches {
     }
 }
 
-impl Stretch {
+impl ActiveRange {
     /// The parts before and after a range.
-    fn without(self, range: TimeRange) -> impl Iterator<Item = Stretch> {
+    fn without(self, range: TimeRange) -> impl Iterator<Item = ActiveRange> {
         let last = self.last.min(self.boundaries.at_or_before(range.from_ms));
         let first = self.first.max(self.boundaries.after(range.to_ms));
-        let parts = [Stretch { last, ..self }, Stretch { first, ..self }];
+        let parts = [ActiveRange { last, ..self }, ActiveRange { first, ..self }];
         parts.into_iter().filter(|part| part.first <= part.last)
     }
 }

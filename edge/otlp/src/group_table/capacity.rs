@@ -15,7 +15,7 @@ const SMALL_SERVICE_GROUPS: usize = 16;
 
 /// The limits of the table at one moment.
 #[derive(Clone, Copy)]
-pub(super) struct Capacity {
+pub(super) struct TableCapacity {
     pub(super) groups: usize,
     pub(super) bytes: usize,
     pub(super) other_bytes: usize,
@@ -23,14 +23,14 @@ pub(super) struct Capacity {
 
 /// The room for a tenant's groups of one volatile family, or of all other families.
 #[derive(Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct TenantCapacity {
     /// About so many more fit into the tenant's share of the table.
     pub(super) in_table: usize,
     pub(super) limit: usize,
     pub(super) used: usize,
 }
 
-impl Room {
+impl TenantCapacity {
     pub(super) fn free(self) -> usize {
         self.in_table.min(self.by_limit())
     }
@@ -47,19 +47,24 @@ impl Room {
 }
 
 impl Table {
-    pub(super) fn room(&self, tenant: u32, volatile: Option<usize>, capacity: Capacity) -> Room {
+    pub(super) fn tenant_capacity(
+        &self,
+        tenant: u32,
+        volatile: Option<usize>,
+        capacity: TableCapacity,
+    ) -> TenantCapacity {
         let own = self.usage[tenant as usize];
-        let in_table = self.room_in_table(tenant, capacity);
+        let in_table = self.free_in_table(tenant, capacity);
         let limit = self.tenant_limits.of(&self.tenants[tenant as usize]).groups;
         let Some(family) = volatile else {
             let used = own.groups - own.volatile_groups.iter().sum::<usize>();
-            return Room { in_table, limit, used };
+            return TenantCapacity { in_table, limit, used };
         };
         let size = capacity.groups.min(capacity.bytes / USUAL_GROUP_BYTES) / VOLATILE_FRACTION;
         let of_all = self.usage.iter().map(|usage| usage.volatile_groups[family]).sum();
         let used = own.volatile_groups[family];
         let in_table = in_table.min(self.share_of(size.saturating_sub(of_all), used));
-        Room { in_table, limit: limit / VOLATILE_FRACTION, used }
+        TenantCapacity { in_table, limit: limit / VOLATILE_FRACTION, used }
     }
 
     /// Whether the labels of a volatile family may take so many more bytes.
@@ -68,7 +73,7 @@ impl Table {
         tenant: u32,
         family: usize,
         more: usize,
-        capacity: Capacity,
+        capacity: TableCapacity,
     ) -> bool {
         let used: usize = self.usage.iter().map(|usage| usage.volatile_bytes[family]).sum();
         let own = self.usage[tenant as usize].volatile_bytes[family] + more;
@@ -76,7 +81,7 @@ impl Table {
             <= capacity.bytes / VOLATILE_FRACTION
     }
 
-    fn room_in_table(&self, tenant: u32, capacity: Capacity) -> usize {
+    fn free_in_table(&self, tenant: u32, capacity: TableCapacity) -> usize {
         let own = self.usage[tenant as usize];
         let used_bytes = self.bytes() + capacity.other_bytes;
         // All groups count alike for the memory that is not their encoding. So a tenant whose spans
