@@ -52,8 +52,8 @@ pub struct DeltaBatch {
 pub enum Ack {
     /// The message is applied, and is durable together with its watermark.
     Applied,
-    /// The same, but the shard has dropped samples of the batch, or an operator has skipped it. So
-    /// the shard may lack labels that the batch had.
+    /// The message is applied and durable, but the shard has dropped samples of the batch, or an
+    /// operator has skipped it. So the shard may lack labels that the batch had.
     AppliedInPart,
     /// The batch was applied before, with the same digest.
     Duplicate,

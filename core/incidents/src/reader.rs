@@ -147,7 +147,7 @@ impl Reader<'_> {
         self.histograms(scope, grouping, (period.steps(step_ms), step_ms), true).await
     }
 
-    /// The same with the latencies of all steps together.
+    /// The spans in each step, with the latencies of all steps together.
     pub(crate) async fn total_latencies(
         &self,
         scope: &Scope,

@@ -14,7 +14,7 @@ pub(crate) const MISSED_REQUESTS: f64 = 20.0;
 /// The lowest log-likelihood ratio that is reported. It is high, since thousands of services and
 /// calls are tested twice a minute.
 pub(crate) const LEAST_SCORE: f64 = 12.0;
-/// The same in standard deviations.
+/// The number of standard deviations by which a latency has to exceed [`CERTAIN_FACTOR`].
 const LEAST_DEVIATIONS: f64 = 5.0;
 /// The factor that a latency has to exceed beyond chance.
 const CERTAIN_FACTOR: f64 = 1.5;

@@ -250,7 +250,7 @@ impl Series {
         self.times.len() + self.natives.points()
     }
 
-    /// The same if each repetition of a histogram is written out.
+    /// The size of the samples in floats if each repetition of a histogram is written out.
     pub fn written_size(&self) -> usize {
         self.size() + self.natives.repeated_points()
     }
@@ -335,7 +335,8 @@ pub trait SeriesSource: Send + Sync {
         Ok(AggregatedSeries::default())
     }
 
-    /// The same, but series that are never among the leading ones may be left out.
+    /// Top-k pushdown: computes a request as [`Self::aggregate`] does, but may drop the series that
+    /// are not among the top k at any step.
     async fn aggregate_top_k(
         &self,
         request: &AggregateRequest,
@@ -366,8 +367,9 @@ pub trait SeriesSource: Send + Sync {
         Ok(FineHistograms::default())
     }
 
-    /// The same for a caller that needs the buckets only for all steps together, which takes less
-    /// time. The histogram of any step may then have those of others.
+    /// Adds up fine histograms for a caller that needs the buckets only for all steps together,
+    /// which takes less time than [`Self::fine_histograms`]. The histogram of any step may then
+    /// have those of others.
     async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
         self.fine_histograms(request).await
     }

@@ -65,7 +65,8 @@ impl Site {
         self.start_from(self, disk).await.expect("the core starts")
     }
 
-    /// The same for a disk that may be prepared for a restore from another bucket.
+    /// Starts a core that runs only the backup, on a disk that may be prepared for a restore from
+    /// another bucket.
     pub(crate) async fn start_from(
         &self,
         source: &Site,

@@ -112,7 +112,8 @@ impl ForwardingHandle {
         }
     }
 
-    /// The same for an entry whose destinations were chosen earlier.
+    /// Hands an entry whose destinations were chosen earlier to its queue. The future ends when the
+    /// entry is durable.
     pub(crate) fn append_addressed(
         &self,
         addressed: AddressedEntry,

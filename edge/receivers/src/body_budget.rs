@@ -80,7 +80,7 @@ impl BodyBudget {
         self.request_bytes.min(usable_bytes.saturating_sub(held_bytes))
     }
 
-    /// The same budget for the bodies of one tenant.
+    /// Returns a handle to this budget that also counts bodies against one tenant's share.
     pub fn with_share(&self, share: Option<Arc<AtomicUsize>>) -> Self {
         BodyBudget { share, ..self.clone() }
     }

@@ -39,7 +39,7 @@ pub(crate) struct Dedup {
 pub(crate) enum Registration {
     /// The first request with this fingerprint. Others are not `New` until the guard is finished.
     New(RegistrationGuard),
-    /// The same request is being written to disk. The receiver gets its outcome, or a retryable
+    /// An identical request is being written to disk. The receiver gets its outcome, or a retryable
     /// error.
     InFlight(oneshot::Receiver<Outcome>),
     Known(TraceResponse),

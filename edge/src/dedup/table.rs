@@ -46,9 +46,9 @@ pub(crate) enum LookupResult {
     /// The fingerprint was unknown and is now registered. The caller must call `complete` or
     /// `unregister`.
     New,
-    /// The same request was registered before, and is not finished yet.
+    /// An identical request was registered before, and is not finished yet.
     InFlight,
-    /// The same request was counted before, with this response.
+    /// An identical request was counted before, with this response.
     Known(TraceResponse),
 }
 

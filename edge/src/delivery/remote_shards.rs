@@ -351,6 +351,7 @@ impl ReplicaElector for RemoteShards {
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// The backoff between two attempts to reach a core.
 const CONNECT_BACKOFF: Duration = Duration::from_secs(1);
-/// The same for a `Watch`, which has to reach the next core well within two seconds.
+/// The backoff between two attempts of a `Watch`, which has to reach the next core well within two
+/// seconds.
 const WATCH_BACKOFF: Duration = Duration::from_millis(250);
 const LOG_EVERY: Duration = Duration::from_secs(30);

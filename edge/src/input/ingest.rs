@@ -181,7 +181,7 @@ impl EdgeHandle {
         self.ingest_series(request.finish(), delivery).await
     }
 
-    /// The same for a caller that has no label sets.
+    /// Stores samples through the journal, for a caller that has already encoded their labels.
     pub async fn ingest_series(
         &self,
         content: RequestSamples,

@@ -1,8 +1,8 @@
 //! The state that an edge derives from its journal: open windows, flushes whose batches are not in
 //! the outbox yet, and each producer's last batch numbers.
 //!
-//! The same code applies records live and at replay, so a restarted edge derives the same batches
-//! with the same numbers. No IO and no clock.
+//! Records are applied by the same code live and at replay, so a restarted edge derives the same
+//! batches with the same numbers. No IO and no clock.
 //!
 //! A damaged record may have been a flush. The windows that it took must not be sent with a later
 //! batch number, or a shard could count them twice. So the windows that were open at the damaged

@@ -18,7 +18,7 @@ const MAX_SKIPPED: u32 = 256;
 pub(super) struct SyncDelay {
     /// The number of syncs that begin at once before the next delay.
     to_skip: u32,
-    /// The same after the next delay, if that gains nothing.
+    /// The number of syncs that will begin at once after the next delay, if that gains nothing.
     penalty: u32,
 }
 

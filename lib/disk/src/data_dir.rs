@@ -41,7 +41,7 @@ impl DataDir {
         Self::take_files(disk).await
     }
 
-    /// The same for a node that has no shards.
+    /// Locks the directory of a node that has no shards, and initialises it if it is empty.
     pub async fn take_files(disk: &dyn Files) -> Result<DataDir, DataDirError> {
         // Leave a directory that is not a data directory untouched: do not even create the lock
         // file.

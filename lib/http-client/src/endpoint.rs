@@ -74,7 +74,7 @@ impl Endpoint {
         Endpoint::with_client(url, settings, |builder| builder)
     }
 
-    /// The same for a protocol that needs further options of the client.
+    /// Creates an endpoint for a protocol that needs further options of the client.
     pub fn with_client(
         url: &str,
         settings: EndpointSettings,

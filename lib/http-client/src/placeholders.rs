@@ -9,7 +9,7 @@ pub fn fill_in(text: &str) -> Result<String, SettingsError> {
     fill_in_and_note(text, &mut Vec::new())
 }
 
-/// The same, and adds the value of each placeholder to `secrets`.
+/// Replaces placeholders as [`fill_in`] does, and adds the value of each to `secrets`.
 pub(crate) fn fill_in_and_note(
     mut text: &str,
     secrets: &mut Vec<String>,

@@ -49,7 +49,7 @@ pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, SettingsErro
     Ok(builder_with_tls(config))
 }
 
-/// The same with TLS settings that are not read from files.
+/// Returns the builder of a client with TLS settings that are not read from files.
 pub fn builder_with_tls(config: ClientConfig) -> ClientBuilder {
     ClientBuilder::new()
         .tls_backend_preconfigured(config)

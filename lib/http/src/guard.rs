@@ -53,7 +53,7 @@ impl Guard {
         self.layer(routes.into_unguarded(), Arc::new(requirement))
     }
 
-    /// The same for gRPC services, whose methods are declared in their `.proto` files.
+    /// Checks each gRPC request for the permission of its method, which a `.proto` file declares.
     /// `permission_of` gets a request's path.
     pub fn protect_grpc(
         &self,

@@ -147,8 +147,8 @@ static SOFT_LIMIT_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
 /// freed, which does not happen while an edge rejects all requests.
 const COLLECT_ABOVE_BYTES: u64 = 256 << 20;
 const COLLECTION_INTERVAL_MS: u64 = 1000;
-/// The same after a collection that returned little, while the soft limit is far: the memory is
-/// RocksDB's, or in use.
+/// The time between collections after one that returned little, while the soft limit is far: the
+/// memory is RocksDB's, or in use.
 const LONG_COLLECTION_INTERVAL_MS: u64 = 60_000;
 
 const READING_INTERVAL_MS: u64 = 10;

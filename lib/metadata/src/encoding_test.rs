@@ -195,7 +195,7 @@ fn additions() -> Vec<MetadataCommand> {
     ]
 }
 
-/// The same for the fields about who has access, and what they have done.
+/// Commands with the fields about who has access, and what they have done.
 fn access_additions() -> Vec<MetadataCommand> {
     let actor = Actor {
         name: "key:app".into(),

@@ -17,12 +17,12 @@ pub fn off_runtime<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// The same for work on a number of bytes, which stays on this thread up to 1 MiB.
+/// Runs work on more than 1 MiB with [`off_runtime`], and smaller work in place.
 pub fn off_runtime_if_large<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes > 1 << 20 { off_runtime(work) } else { work() }
 }
 
-/// The same for a future that computes long between its waits.
+/// Polls a future that computes long between its waits with [`off_runtime`].
 pub async fn poll_off_runtime<F: Future>(work: F) -> F::Output {
     let mut work = pin!(work);
     poll_fn(|context| off_runtime(|| work.as_mut().poll(context))).await

@@ -30,8 +30,8 @@ impl LogReader {
         self.next_up_to(usize::MAX).await
     }
 
-    /// The same, but a record of more than `max_bytes` is not loaded into memory. The result is
-    /// then [`LogError::LargerThanAllowed`], and a later call can read it.
+    /// The next record, unless it has more than `max_bytes`. A larger one is not loaded into
+    /// memory. The result is then [`LogError::LargerThanAllowed`], and a later call can read it.
     pub async fn next_up_to(&mut self, max_bytes: usize) -> Result<Option<(Index, Bytes)>> {
         Ok(self.next_with_offset(max_bytes).await?.map(|(index, _, payload)| (index, payload)))
     }

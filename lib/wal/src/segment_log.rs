@@ -212,8 +212,8 @@ impl SegmentLog {
         LogReader::new(from.cloned().collect(), index.max(self.first_index()))
     }
 
-    /// The same up to the end of that record's segment, which it returns too. It keeps no other
-    /// file from being deleted.
+    /// A reader for the records from `index` up to the end of their segment, and the index of that
+    /// end. It keeps no other file from being deleted.
     pub fn read_segment_from(&self, index: Index) -> (LogReader, Index) {
         let segment = self.segments.iter().find(|segment| segment.next > index);
         let reader =

@@ -18,7 +18,8 @@ use super::options::Options;
 
 /// The disk space that an edge sets aside, in bytes.
 const EDGE_RESERVE_BYTES: u64 = 16 << 20;
-/// The same for the built-in edge of a core, which stops before it fills the disk.
+/// The disk space that the built-in edge of a core sets aside, in bytes. That edge stops before it
+/// fills the disk.
 const BUILT_IN_EDGE_RESERVE_BYTES: u64 = 4 << 20;
 
 /// A data folder that is locked for this process.

@@ -53,7 +53,8 @@ impl Cluster {
         }
     }
 
-    /// The same for a change that the cluster derives from its data all the time.
+    /// Changes the cluster metadata without an audit record, for a change that the cluster derives
+    /// from its data all the time.
     pub async fn change_without_record(&self, command: MetadataCommand) -> Result<(), ChangeError> {
         self.groups.change_state(&command).await
     }

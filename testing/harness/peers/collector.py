@@ -11,7 +11,7 @@ from testing.harness.waiting import eventually
 
 VERSION = "0.159.0"
 RECIPE = Path(__file__).with_name("otelcol-builder.yaml")
-# The same policies for tail sampling, for a tenant and for a Collector.
+# Equal policies for tail sampling, for a tenant and for a Collector.
 POLICIES = [{"errors": True, "keep": "100%"}, {"keep": "10%"}]
 TAIL_SAMPLING = {
     "decision_wait": "5m",

@@ -86,8 +86,8 @@ impl Bucket {
         Bucket { url, store, keys, usage: Arc::default(), retry_timeout: Duration::ZERO }
     }
 
-    /// The same bucket, which repeats a failing request for so long. A restore must not lose its
-    /// progress to an error, while the uploads report it and repeat their round.
+    /// Returns a copy of this bucket that repeats a failing request for so long. A restore must not
+    /// lose its progress to an error, while the uploads report it and repeat their round.
     pub(crate) fn retrying_for(&self, retry_timeout: Duration) -> Self {
         Bucket { retry_timeout, ..self.clone() }
     }

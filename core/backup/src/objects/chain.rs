@@ -53,8 +53,8 @@ impl Chain {
         self.expected = self.expected.max((timeline, entries));
     }
 
-    /// The same for a running cluster, which knows what it has uploaded. A listing can show an
-    /// object that was written during it, and miss an earlier one.
+    /// Replaces the expected number of entries by what a running cluster knows that it has
+    /// uploaded. A listing can show an object that was written during it, and miss an earlier one.
     pub(crate) fn expect_only(&mut self, timeline: Timeline, entries: u64) {
         self.expected = (timeline, entries);
     }

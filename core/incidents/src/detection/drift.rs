@@ -25,7 +25,7 @@ const GOES_ON: f64 = 1.5;
 const LEAST_HOURS: i64 = 4;
 const MAX_HOURS: i64 = 4 * 24;
 
-/// The same hour of a subject on each earlier day, and then of today.
+/// The totals of a subject in one hour of the day: on each earlier day, and then today.
 pub(super) struct SameHours([Totals; EARLIER_DAYS + 1]);
 
 /// Reads the hour that ends at `end_ms`, for all regions of each environment together.

@@ -129,7 +129,7 @@ fn mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     usual.exceeds(now, 1.0)
 }
 
-/// The same if they were distributed log-normally, up to a constant factor.
+/// The log-likelihood ratio if latencies were distributed log-normally, up to a constant factor.
 fn geometric_mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     if !may_be_slower(totals) {
         return 0.0;

@@ -12,7 +12,7 @@ use crate::totals::{Compared, LEAST_ADDED_MS, MISSED_REQUESTS, Totals};
 
 /// A change that is part of an incident counts as normal after this time.
 pub(super) const NORMAL_AFTER_MS: i64 = DAY_MS;
-/// The same for any other change.
+/// A change that is not part of an incident counts as normal after this time.
 const IGNORED_NORMAL_AFTER_MS: i64 = HOUR_MS;
 /// The number of steps with requests that are kept one by one. A change is found within them.
 const RECENT_STEPS: usize = 32;

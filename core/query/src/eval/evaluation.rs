@@ -509,7 +509,8 @@ impl Evaluation {
         Ok(frame)
     }
 
-    /// The same for an aggregation, which says so.
+    /// Pops a vector for an aggregation, and leaves its native histograms out with a note that says
+    /// so.
     fn pop_floats_for(&mut self, aggregation: &str) -> Result<Frame, Error> {
         let mut frame = self.pop_vector()?;
         if frame.columns.remove_histograms() {

@@ -41,9 +41,10 @@ pub struct HistogramSeries {
     pub present: Vec<bool>,
     /// For each step, the request's function of the number of calls.
     pub calls: Vec<f64>,
-    /// The same for the spans that were seen. Behind a sampler they are fewer than the calls.
+    /// For each step, the request's function of the spans that were seen. Behind a sampler they are
+    /// fewer than the calls.
     pub seen: Vec<f64>,
-    /// The same for the durations, in the unit of the metric.
+    /// For each step, the request's function of the durations, in the unit of the metric.
     pub sums: Vec<f64>,
     /// The upper bounds of all buckets but the last, in the unit of the metric.
     pub(crate) bounds: Arc<[f64]>,

@@ -66,7 +66,7 @@ impl StepSums {
         }
     }
 
-    /// The same sums, with all of them in pages.
+    /// Returns these sums with all of them in pages.
     fn paged(&self, steps: usize) -> Cow<'_, Self> {
         let mut paged = Cow::Borrowed(self);
         if !self.listed.is_empty() {

@@ -123,7 +123,8 @@ impl Selector {
         })
     }
 
-    /// The same for a source that can apply them to stored samples. `steps` are the selector's own.
+    /// The request for pushdown of the selector's function and aggregation to stored samples.
+    /// `steps` are the selector's own.
     pub(crate) fn samples_request(
         &self,
         tenant: &Tenant,

@@ -29,7 +29,7 @@ impl GroupSeries {
     pub(super) const OTLP_COUNTER: Self =
         GroupSeries { metric: Metric::Total, name: String::new(), bucket: 0, le: String::new() };
 
-    /// The same for a group that is a page of a histogram's buckets.
+    /// The only series of an OTLP group that is a page of a histogram's buckets.
     pub(super) const OTLP_PAGE: Self =
         GroupSeries { metric: Metric::Native, name: String::new(), bucket: 0, le: String::new() };
 

@@ -17,7 +17,7 @@ pub(super) fn for_matchers(what: &str, matchers: &[Matcher]) -> Span {
     debug_span!(target: TARGET, "select", selector = %format_args!("{what}{}", Selector(matchers)))
 }
 
-/// The same for the series that a request computes.
+/// The span of a read of `what` of the series that a request computes from deltas.
 pub(super) fn for_aggregate(what: &str, request: &AggregateRequest) -> Span {
     let AggregateRequest { matchers, offset, function, aggregation, .. } = request;
     let range_ms = function.range_ms();
@@ -30,7 +30,7 @@ pub(super) fn for_aggregate(what: &str, request: &AggregateRequest) -> Span {
     debug_span!(target: TARGET, "select", selector = %format_args!("{what}{request}"))
 }
 
-/// The same for a request that is computed from stored samples.
+/// The span of a request that is computed from stored samples.
 pub(super) fn for_samples(request: &SamplesRequest) -> Span {
     let SamplesRequest { offset, function, range_ms, .. } = *request;
     let SamplesRequest { matchers, aggregation, .. } = request;

@@ -138,7 +138,8 @@ impl HeavyAggregations {
     }
 }
 
-/// The same aggregation has the same hash at any time, and with about the same range.
+/// The hash of an aggregation. It does not depend on the time, and is equal for ranges of about the
+/// same length.
 fn key_of(
     Selection { tenant, matchers, start, end }: &Selection,
     aggregation: &Aggregation,

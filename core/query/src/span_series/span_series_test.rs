@@ -133,7 +133,8 @@ impl HalfElsewhere {
         source.clone().with_others(Self::new(source, None))
     }
 
-    /// The same for queries with so many requests that each attempt would lose one.
+    /// A source that loses no requests, for queries with so many requests that each attempt would
+    /// lose one.
     fn without_losses(source: &SpanSeries) -> SpanSeries {
         let others = Arc::into_inner(Self::new(source, None)).expect("it is new");
         source.clone().with_others(Arc::new(HalfElsewhere { loses_requests: false, ..others }))

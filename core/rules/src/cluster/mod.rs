@@ -147,8 +147,8 @@ impl Rules {
         self.put_files(checked(tenant, files, false)?).await
     }
 
-    /// The same for the files of a configuration, by tenant. It also deletes those of an earlier
-    /// one.
+    /// Adds or replaces the rule files of a configuration, by tenant, and deletes those of an
+    /// earlier configuration.
     pub async fn configure(&self, files: Vec<(Tenant, Vec<FileChange>)>) -> Result<(), RulesError> {
         let mut changes = std::collections::BTreeMap::new();
         for (tenant, files) in files {
@@ -247,7 +247,7 @@ impl Rules {
         files.chain(backfills).collect()
     }
 
-    /// The same for one tenant.
+    /// A sentence for each rule file and backfill of one tenant that cannot be read.
     pub fn unreadable(&self, tenant: &Tenant) -> Vec<String> {
         let all = self.all_unreadable().into_iter();
         all.filter(|(of, _)| of == tenant).map(|(_, sentence)| sentence).collect()

@@ -150,7 +150,7 @@ impl Context {
         self.permits.run(tenant, name, self.memory.run(read)).await
     }
 
-    /// The same in a slot for the search for incidents.
+    /// Runs a read of `source` in a slot for the search for incidents.
     pub(super) async fn search(
         &self,
         tenant: &Tenant,

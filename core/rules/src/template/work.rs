@@ -64,8 +64,8 @@ pub(super) fn value(arguments: &[Value]) -> Result<Value> {
     Ok(value.clone())
 }
 
-/// The same for an argument that a function such as `printf` may write many times. It has to be
-/// small.
+/// Charges an argument that a function such as `printf` may write many times, and returns it. It
+/// has to be small.
 pub(super) fn printed(arguments: &[Value]) -> Result<Value> {
     let before = USED.get();
     let value = value(arguments)?;
@@ -73,7 +73,7 @@ pub(super) fn printed(arguments: &[Value]) -> Result<Value> {
     Ok(value)
 }
 
-/// The same for the format of `printf`, in which each verb can ask for 64 KiB of padding.
+/// Charges and returns the format of `printf`, in which each verb can ask for 64 KiB of padding.
 pub(super) fn format(arguments: &[Value]) -> Result<Value> {
     let format = printed(arguments)?;
     let verbs = format.as_str().unwrap_or_default().matches('%').count();

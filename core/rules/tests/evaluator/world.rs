@@ -159,7 +159,7 @@ impl World {
         self.stop_core_until(0).await;
     }
 
-    /// The same, but the core stays down until this time.
+    /// Stops the core, and restarts it without its services at this time.
     pub(crate) async fn stop_core_until(&mut self, seconds: i64) {
         let (stop, task) = self.running.take().expect("it runs");
         stop.send_replace(true);

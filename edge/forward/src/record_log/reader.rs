@@ -46,8 +46,8 @@ impl RecordReader {
         Ok(self.read_up_to(usize::MAX, decode).await?.map(|(_, decoded)| decoded))
     }
 
-    /// The same with the record's index. A record of more than `max_bytes` stays unread, and the
-    /// result is [`LogError::LargerThanAllowed`].
+    /// Reads the next record, and returns it with its index. A record of more than `max_bytes`
+    /// stays unread, and the result is [`LogError::LargerThanAllowed`].
     pub(crate) async fn read_up_to<T>(
         &mut self,
         max_bytes: usize,

@@ -27,7 +27,7 @@ pub(super) struct Waiting {
     pub(super) released: Index,
     /// The relay has the own decisions before this position.
     pub(super) published: DecisionPosition,
-    /// The same for the relays before this one.
+    /// Earlier relays have got the own decisions before this position.
     published_earlier: DecisionPosition,
     /// The id of the relay that has answered last, and its position up to which the log has the
     /// decisions of others.

@@ -41,7 +41,7 @@ const UNITS: [(&str, &str); 26] = [
     ("1", ""),
     ("%", "percent"),
 ];
-/// The same after a slash.
+/// The words for the units that follow a slash, as in `By/s`.
 const PER_UNITS: [(&str, &str); 7] = [
     ("s", "second"),
     ("m", "minute"),

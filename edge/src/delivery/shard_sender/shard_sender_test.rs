@@ -73,7 +73,7 @@ async fn run(
     run_on(Arc::new(MemoryDisk::new()), messages, answers).await
 }
 
-/// The same with a disk for the reports of losses. The outbox is always a new one.
+/// Starts a sender that keeps its reports of losses on this disk. The outbox is always a new one.
 async fn run_on(
     files: Arc<MemoryDisk>,
     messages: impl IntoIterator<Item = ProducerMessage>,

@@ -95,7 +95,7 @@ impl<'a> BatchWriter<'a> {
         self.add_item(end.0, |w| delta.encode(w));
     }
 
-    /// The same for the bytes of [`Delta::encode`].
+    /// Adds a window whose delta [`Delta::encode`] has already encoded.
     pub fn add_encoded_window(&mut self, end: WindowEnd, delta: &[u8]) {
         self.add_item(end.0, |w| w.raw(delta));
     }

@@ -72,7 +72,8 @@ impl<'a> Deltas<'a> {
         self.each_with(|_| layout, delta, take)
     }
 
-    /// The same, with the buckets of only those windows for which `layout_for` returns the layout.
+    /// Passes each window's end and delta to `take`, with the buckets of only those windows for
+    /// which `layout_for` returns the layout.
     #[inline]
     pub fn each_with<'l>(
         self,

@@ -14,7 +14,7 @@ pub enum Family {
     /// Calls and their durations by service, span name, kind, status and dimensions.
     #[default]
     Spans,
-    /// The same by service, instance, kind and status.
+    /// Calls and their durations by service, instance, kind and status.
     Instances,
     /// Client, producer and consumer spans, with the fields of their span metrics and the [`PEER`]
     /// at their other end.

@@ -10,7 +10,7 @@ const MIN_IDS: usize = 20;
 /// a hundred resources under one path.
 const MIN_WORDS: usize = 50;
 const MIN_ESTIMATED_WORDS: usize = 250;
-/// The same for a position at which similar names have a parameter.
+/// The lower thresholds for a position at which similar names have a parameter.
 const MIN_SUSPECTED_VALUES: usize = 12;
 const MIN_ESTIMATED_SUSPECTED_WORDS: usize = 100;
 /// The values are taken as literals if at most one in so many spans has brought a new one.

@@ -28,8 +28,8 @@ use super::bits;
 /// Minimum length of a column that is compressed with pco. A column of this length is nearly
 /// complete, so it is seldom merged and written again.
 pub(super) const PCO_MIN_LEN: usize = 256;
-/// The same for the columns of deltas. An hour of windows stays packed, as most queries read that,
-/// and pco takes microseconds to begin a column.
+/// Minimum length of a column of deltas that is compressed with pco. An hour of windows stays
+/// packed, as most queries read that, and pco takes microseconds to begin a column.
 pub(super) const PCO_MIN_DELTAS_LEN: usize = 512;
 
 /// Minimum length at which pco compresses the two columns inside the sparse encoding.
@@ -122,7 +122,8 @@ pub(super) fn read(r: &mut Reader<'_>, len: usize) -> Result<Vec<u64>, DecodeErr
     Ok(column)
 }
 
-/// The same for only the `wanted` values, into memory that is reused. They must lie within `len`.
+/// Reads only the `wanted` values of a column, into memory that is reused. They must lie within
+/// `len`. The result is empty if the column has only zeros.
 pub(super) fn read_part(
     r: &mut Reader<'_>,
     len: usize,

@@ -42,7 +42,8 @@ impl<'a> Search<'a> {
         Self::from_fields(directory, with_fields)
     }
 
-    /// The same for matchers that come with the fields that may carry their labels.
+    /// Begins a search for matchers that come with the fields that may carry their labels. Returns
+    /// `None` if no series can match.
     pub(crate) fn from_fields<'d>(
         directory: &Directory,
         matchers: impl Iterator<Item = (&'a Matcher, Vec<&'d Field>)>,

@@ -83,7 +83,7 @@ impl ChunkBuilder {
         family::seal(CHUNK_V1, |w| self.write(w))
     }
 
-    /// The same without an envelope.
+    /// Writes the chunk without an envelope, and leaves the builder empty.
     pub(crate) fn write(&mut self, w: &mut Writer) {
         w.varint_u64(self.ids.len() as u64);
         self.ids.drain(..).for_each(|id| w.fixed(id.to_be_bytes()));

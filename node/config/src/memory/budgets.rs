@@ -22,7 +22,7 @@ const GIB: usize = 1 << 30;
 
 /// The memory of a core without data, in bytes: the program, 64 databases and their Raft groups.
 const CORE_BASE_BYTES: usize = 192 * MIB;
-/// The same for an edge.
+/// The memory of an edge without data, in bytes.
 const EDGE_BASE_BYTES: usize = 48 * MIB;
 /// The memory that an edge needs for each of its groups, in bytes.
 const GROUP_BYTES: usize = 512;

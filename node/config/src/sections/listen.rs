@@ -24,22 +24,22 @@ section! {
         /// Another address for this port, such as 10.0.0.5:4317 or localhost:4317. Empty: `address`
         /// with port 4317.
         pub otlp_grpc: String = String::new(),
-        /// The same for port 4318.
+        /// Another address for port 4318.
         pub otlp_http: String = String::new(),
-        /// The same for port 9090.
+        /// Another address for port 9090.
         pub api: String = String::new(),
-        /// The same for port 8428, which is VictoriaMetrics's and has the same API.
+        /// Another address for port 8428, which is VictoriaMetrics's and has the same API.
         pub api_victoriametrics: String = String::new(),
-        /// The same for port 8888.
+        /// Another address for port 8888.
         pub self_metrics: String = String::new(),
-        /// The same for port 8889.
+        /// Another address for port 8889.
         pub span_metrics: String = String::new(),
-        /// The same for port 13133, which never has TLS or API keys.
+        /// Another address for port 13133, which never has TLS or API keys.
         pub health: String = String::new(),
-        /// The same for UDP port 7443.
+        /// Another address for UDP port 7443.
         pub link: String = String::new(),
-        /// The same for port 7444. Beyond loopback it requires TLS and an operator key, whatever
-        /// the fields below say.
+        /// Another address for port 7444. Beyond loopback it requires TLS and an operator key,
+        /// whatever the fields below say.
         pub admin: String = String::new(),
         /// Your own TLS certificate for the ports that clients use. Without it, the node presents a
         /// certificate from the cluster's CA.

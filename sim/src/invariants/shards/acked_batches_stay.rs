@@ -21,7 +21,7 @@ pub(crate) fn acked_batches_stay(
     }
 }
 
-/// The same for the samples and the OTLP deltas of those batches.
+/// Checks that a shard holds the samples and the OTLP deltas of the acknowledged batches.
 pub(crate) fn acked_metrics_stay(
     shard: ShardId,
     held: &HeldMetrics,

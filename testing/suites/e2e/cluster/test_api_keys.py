@@ -44,7 +44,7 @@ USERS = {
     "cookie": "read",
     "cookie from another site": "none",
 }
-# The same for client certificates, on the routes that need the scope `write`.
+# The kind of API key that each client certificate acts as, on the routes that need the scope `write`.
 CERTIFICATES = {"mapped certificate": "write", "unmapped certificate": "other tenant"}
 KINDS = [*sorted(ALL), *USERS, *CERTIFICATES]
 

@@ -164,12 +164,13 @@ impl Question {
         self.query_with("")
     }
 
-    /// The same query with a matcher that accepts all label sets, but that no aggregate can answer.
+    /// The query with a further matcher that accepts all label sets, but that no aggregate can
+    /// answer.
     pub(super) fn query_of_label_sets(&self) -> String {
         self.query_with(r#"span_name!="never""#)
     }
 
-    /// The same query of the counters themselves, if they are floats.
+    /// The query's aggregation of the counters themselves, if they are floats.
     pub(super) fn query_of_counters(&self) -> Option<String> {
         self.measure.is_float().then(|| self.aggregated(self.selector("")))
     }

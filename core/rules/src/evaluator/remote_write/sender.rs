@@ -44,7 +44,7 @@ pub(super) struct Sender {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Known {
     Nothing,
-    /// The same request was sent before.
+    /// An identical request was sent before.
     All,
     /// An earlier evaluator has sent some of the series. The request is halved without a budget,
     /// until the new series have got through without the known ones.

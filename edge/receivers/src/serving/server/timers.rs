@@ -89,7 +89,7 @@ impl ConnectionTimers {
         None
     }
 
-    /// The same for an HTTP/1 connection, which has no pings and whose
+    /// The action that is due on an HTTP/1 connection, which has no pings and whose
     /// [`Stage`](super::stage::Stage) tells when it is idle. Returns [`TimerAction::Drain`] or
     /// [`TimerAction::Close`].
     pub(crate) fn due_http1_action(&mut self, now: Instant) -> Option<TimerAction> {

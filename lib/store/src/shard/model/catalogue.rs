@@ -82,8 +82,8 @@ impl Catalogue {
         overlapping(self.runs(tenant, Content::Index(kind)), range_of(days))
     }
 
-    /// The same with as few parts as possible: for a whole month of aggregates, the month's index
-    /// takes the place of those that it was made of.
+    /// As few parts of the index as cover a range of days: for a whole month of aggregates, the
+    /// month's index takes the place of those that it was made of.
     pub(crate) fn fewest_parts_of(
         &self,
         tenant: &Tenant,

@@ -54,7 +54,7 @@ pub struct Completeness {
 }
 
 impl Completeness {
-    /// The same if only some edges are waited for.
+    /// The time up to which the shard is complete if only some edges are waited for.
     pub fn for_awaited_edges(&self, is_awaited: impl Fn(EdgeId) -> bool) -> Option<i64> {
         let awaited = self.live.iter().filter(|(producer, _)| is_awaited(producer.edge));
         let lowest = awaited.map(|(_, watermark_ms)| *watermark_ms).min();

@@ -190,7 +190,7 @@ impl View {
         self.layouts.range(of_tenant).map(|((_, id), layout)| (*id, layout))
     }
 
-    /// The same layouts, each with the time at which a batch with it was last received.
+    /// All layouts of the tenant, each with the time at which a batch with it was last received.
     pub fn layouts_with_last_use(
         &self,
         tenant: &Tenant,

@@ -30,7 +30,7 @@ impl View {
         self.decode(&self.find_encoded_aggregates(tenant, family, matchers, naming, range).await?)
     }
 
-    /// The same without decoding them.
+    /// Finds aggregates as [`Self::find_aggregates`] does, without decoding them.
     pub async fn find_encoded_aggregates(
         &self,
         tenant: &Tenant,

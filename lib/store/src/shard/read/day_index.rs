@@ -29,7 +29,7 @@ impl View {
         self.visit_day(tenant, SeriesKind::Groups, Day::of(day_ms), visit).await
     }
 
-    /// The same for the series of stored samples.
+    /// Visits each stored series once that has samples on the day of `day_ms`.
     pub async fn visit_series_of_day(
         &self,
         tenant: &Tenant,

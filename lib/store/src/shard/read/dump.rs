@@ -55,7 +55,7 @@ impl View {
         Ok(groups.map(|(id, group)| (id, Arc::unwrap_or_clone(group))).collect())
     }
 
-    /// The same for its stored series.
+    /// Returns all stored series of a tenant that have samples on a retained day.
     pub async fn series(
         &self,
         tenant: &Tenant,

@@ -88,7 +88,7 @@ impl View {
         self.decode(&self.find_encoded_groups(tenant, selector, range).await?)
     }
 
-    /// The same without decoding them.
+    /// Finds groups as [`Self::find_groups`] does, without decoding them.
     pub async fn find_encoded_groups(
         &self,
         tenant: &Tenant,

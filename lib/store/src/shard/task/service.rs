@@ -67,7 +67,8 @@ pub(crate) struct ShardService {
     pub(crate) retry: Option<Instant>,
     /// The backoff after the next failed checkpoint.
     pub(crate) backoff: Backoff,
-    /// The same while the database is closed. It is short, since queries fail until it is open.
+    /// The backoff between attempts to open the database again. It is short, since queries fail
+    /// until it is open.
     pub(crate) reopen_backoff: Backoff,
     /// Whether a checkpoint has begun since the shard was opened.
     pub(crate) has_begun_checkpoint: bool,
@@ -81,9 +82,9 @@ pub(crate) struct ShardService {
     pub(crate) scrub: Option<(ScrubCursor, ScrubReply)>,
     /// The size of this head as it is included in the store's metrics.
     counted_bytes: u64,
-    /// The same for its cache of active series.
+    /// The size of the shard's cache of active series as it is included in the store's metrics.
     counted_series_bytes: u64,
-    /// The same for the runs of this catalogue.
+    /// The catalogue whose runs are included in the store's metrics.
     counted_runs: Arc<Catalogue>,
     requests: mpsc::Receiver<ShardRequest>,
     pub(crate) published: watch::Sender<PublishedView>,

@@ -23,7 +23,7 @@ const NAME: &str = "abuse";
 /// The body that a hostile client sends again and again.
 #[derive(Clone, Debug)]
 pub(super) enum Template {
-    /// The same bytes are sent each time.
+    /// A body whose bytes never change.
     Fixed(Body),
     /// A JSON object that gets another first field each time. The product accepts it, and would
     /// recognise the same bytes as a retry.

@@ -120,7 +120,7 @@ impl Head {
         self.batches.iter().filter_map(|batch| batch.tenant(tenant))
     }
 
-    /// The same, each with the number of entries applied up to it.
+    /// A tenant's part of each batch, in order, each with the number of entries applied up to it.
     pub(crate) fn by_entry(&self, tenant: &Tenant) -> impl Iterator<Item = (u64, &TenantBatch)> {
         self.batches.iter().filter_map(|batch| Some((batch.until(), batch.tenant(tenant)?)))
     }
@@ -151,7 +151,8 @@ impl Head {
         all
     }
 
-    /// The same for a tenant's samples.
+    /// A tenant's samples, sorted by series. Those of one series are in the order in which they
+    /// were applied, each with the number of entries applied up to it.
     pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<(SeriesId, u64, HeadPoints<'_>)> {
         let runs = self.by_entry(tenant).map(|(entry, batch)| {
             batch.samples.iter().map(move |(id, points)| (id, entry, points))

@@ -32,7 +32,7 @@ impl Resolutions {
         self.divide(range, &Stream::ALL);
     }
 
-    /// The same for a range whose windows are needed one by one.
+    /// Adds a range whose windows are needed one by one. It must follow all earlier ones.
     pub(super) fn add_windows(&mut self, range: TimeRange) {
         self.append(Stream::Values, range);
     }
