@@ -1,4 +1,4 @@
-//! Makes a cluster of the cores that are left, after the majority was lost for good (decision 0088).
+//! Makes a cluster of the cores that are left, after the quorum was lost for good (decision 0088).
 
 use tracing::warn;
 use tributary_control::ControlError;
@@ -16,7 +16,7 @@ impl CoreHandle {
         let survivors = self.control.cores.survivors(lost).await.map_err(ControlError::from)?;
         let mut state = self.cluster.surviving_state().await.map_err(unavailable)?;
         self.backups.begin_generation(&mut state).await?;
-        // Without a majority, the record can only be committed with the new cluster itself.
+        // Without a quorum, the record can only be committed with the new cluster itself.
         let event = AuditEvent::new("cluster.force_new", format!("without {}", lost.join(", ")));
         let mut record = self.cluster.audit_record(event);
         log_record(&record);

@@ -87,7 +87,7 @@ groups:
           severity: warning
         annotations:
           summary: "Tail sampling on {{ $labels.instance }} may keep only parts of traces."
-          description: "The node cannot exchange trace ids with the cores, or has no room to let spans wait. Its /health/status says which."
+          description: "The node cannot exchange trace ids with the cores, or has no capacity to let spans wait. Its /health/status says which."
           runbook: docs/guides/operations.md#tributarytracesincomplete
 
       - alert: TributarySourceFailing
@@ -588,7 +588,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backup lags by {{ $value | humanizeDuration }}."
-          description: "The edges keep what the backup lacks, as long as their outboxes have room."
+          description: "The edges keep what the backup lacks, as long as their outboxes have free space."
           runbook: docs/guides/operations.md#tributarybackuplagging
 
       - alert: TributaryBackupFailing

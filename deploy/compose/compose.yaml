@@ -62,7 +62,7 @@ services:
     ports: ["127.0.0.1:4327:4317", "127.0.0.1:4328:4318"]
 
   # This asks the first core for the join tokens that do not exist yet, and exits. At a later start it must not ask again:
-  # the first core could not answer without a majority, and the other cores wait for this service.
+  # the first core could not answer without a quorum, and the other cores wait for this service.
   tokens:
     <<: *image
     depends_on:

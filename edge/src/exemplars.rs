@@ -233,6 +233,6 @@ mod tests {
         assert_eq!(add(&mut open, &groups, &spans), 2);
         assert_eq!(add(&mut open, &groups, &[(0, 6, 0)]), 0, "those that have one go on");
         open.propose(60_000, 1, &groups);
-        assert_eq!(add(&mut open, &groups, &[(most, 6, 0)]), 0, "there is room again");
+        assert_eq!(add(&mut open, &groups, &[(most, 6, 0)]), 0, "there is capacity again");
     }
 }

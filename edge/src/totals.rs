@@ -28,7 +28,7 @@ use tributary_proto::ProducerId;
 
 use crate::journal::journal_state::JournalState;
 
-/// Maximum number of waiting requests for pages. Further ones wait until there is room in the
+/// Maximum number of waiting requests for pages. Further ones wait until there is capacity in the
 /// queue.
 pub(crate) const MAX_WAITING: usize = 4;
 /// Maximum number of rows in a page.

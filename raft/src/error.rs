@@ -60,7 +60,7 @@ pub enum ReplicationError {
 
     #[error("no leader is known")]
     UnknownLeader,
-    #[error("it has no leader that a majority follows: see 'tributary ctl status'")]
+    #[error("it has no leader that a quorum follows: see 'tributary ctl status'")]
     NoLeader,
     #[error("the successor is too slow")]
     SlowSuccessor,

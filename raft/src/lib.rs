@@ -7,7 +7,7 @@
 //!
 //! Each shard is a **Raft group** of its own, and so are the cluster metadata and the states of
 //! rules. All Raft groups of a core share one log on disk, and each of its syncs. An entry is
-//! committed as soon as a majority has it on disk. A sole member elects itself.
+//! committed as soon as a quorum has it on disk. A sole member elects itself.
 //!
 //! - [`LinkedCore`] bootstraps or joins a cluster. Once the data is open, [`ReplicaService`]
 //!   answers the other members of the Raft groups.

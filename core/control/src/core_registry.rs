@@ -106,7 +106,7 @@ impl CoreRegistry {
         }
     }
 
-    /// Checks that no core hears this one, and that each of its Raft groups has a majority without
+    /// Checks that no core hears this one, and that each of its Raft groups has a quorum without
     /// it.
     async fn check_removable(&self, id: u64) -> Result<(), Rejection> {
         let status = self.status.get().await;

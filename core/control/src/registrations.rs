@@ -25,7 +25,7 @@ use crate::error::ControlError;
 use crate::status::ClusterStatus;
 use crate::tokens::check_location_and_hosts;
 
-/// A name leaves room for the suffix that makes it unique.
+/// A name leaves space for the suffix that makes it unique.
 const MAX_WANTED_NAME_BYTES: usize = 54;
 /// The least time between two entries that callers without a known token or key cause.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);

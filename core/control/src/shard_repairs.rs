@@ -53,7 +53,7 @@ impl ShardRepairs {
         self.cluster.change(MetadataCommand::AcknowledgeLoss { id }).await
     }
 
-    /// Begins to rebuild these shards, or all without a majority if none is named. Returns the name
+    /// Begins to rebuild these shards, or all without a quorum if none is named. Returns the name
     /// of the core that rebuilds each. Without `force`, it refuses a shard that works, and one that
     /// would be empty afterwards.
     pub async fn rebuild(

@@ -1,4 +1,4 @@
-//! Plans how the cores that are left go on after the majority was lost for good (decision 0088).
+//! Plans how the cores that are left go on after the quorum was lost for good (decision 0088).
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::core_registry::CoreRegistry;
 use crate::status::{best_survivor, can_change, furthest_replica, is_heard};
 
 impl CoreRegistry {
-    /// Checks that the cluster has no majority, that exactly the named cores are gone, and that this
+    /// Checks that the cluster has no quorum, that exactly the named cores are gone, and that this
     /// core has the best copy of the cluster metadata.
     pub async fn survivors(&self, lost: &[String]) -> Result<Survivors, Rejection> {
         let cluster = &self.cluster;

@@ -24,7 +24,7 @@ spec:
   replicas: {{ $values.replicas }}
   {{- end }}
   serviceName: {{ include "tributary.name" $ }}-{{ $role }}-pods
-  {{- /* After an outage, no core becomes ready until a majority of them runs. */}}
+  {{- /* After an outage, no core becomes ready until a quorum of them runs. */}}
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- $selector | nindent 6 }}

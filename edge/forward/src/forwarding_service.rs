@@ -27,8 +27,8 @@ use crate::queue::{NewCursor, Positions, QueueKey, QueueSet, Writers};
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// The size of such a backlog.
 const CATCHING_UP_BYTES: u64 = 8 << 20;
-/// The interval at which room is made for the tenants that have little. The others make room
-/// themselves, after each write.
+/// The interval at which segments are evicted for the tenants that have little. The others evict
+/// segments themselves, after each write.
 const EVICT_EVERY: Duration = Duration::from_millis(500);
 /// How long a forwarder that stops waits for destinations that fail. A single rejection must not
 /// leave data behind.

@@ -6,7 +6,7 @@ use tributary_forward::Compression;
 use tributary_link::ClientTls;
 use tributary_model::{Encoding, Signal, Tenant};
 
-/// Room for the headers and the framing of a message.
+/// The space for the headers and the framing of a message.
 const FRAMING_BYTES: u64 = 64 << 10;
 
 /// The most bytes that one byte of zstd can become. The other codecs of Kafka reach less.

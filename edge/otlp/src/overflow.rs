@@ -1,10 +1,10 @@
-//! Overflow groups, in which the spans of a group count if the table has no room for it.
+//! Overflow groups, in which the spans of a group count if the table has no capacity for it.
 //!
 //! An overflow group keeps the labels that aggregates have, so that the totals of each service,
 //! environment and peer stay exact. Clients choose the values of these labels too, so the number of
 //! overflow groups is limited as well. Each [`OverflowLevel`] has its own limit, and a group that
 //! finds its level full gives up the label that put it there. So addresses that come and go can use
-//! up only the room for addresses.
+//! up only the capacity for addresses.
 
 use tributary_model::{Family, Group, NESTED, OVERFLOW, PEER, PEER_KIND};
 

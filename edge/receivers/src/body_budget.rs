@@ -33,11 +33,11 @@ pub struct BodyBudget {
     request_bytes: usize,
     /// The most bytes that one large body can ever get.
     pub(crate) max_body_bytes: usize,
-    /// The bytes that all bodies of this tenant hold, if it has to leave room for others.
+    /// The bytes that all bodies of this tenant hold, if it has to leave capacity for others.
     share: Option<Arc<AtomicUsize>>,
 }
 
-/// The budget has no room for more bytes at the moment.
+/// The budget has no capacity for more bytes at the moment.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("the edge's memory for request bodies is full; try again")]
 pub struct NoMemory;

@@ -29,7 +29,7 @@ pub trait Consumer: Send + Sync + 'static {
         Box::pin(async {})
     }
 
-    /// Checks whether there is room for another request of this tenant. It is called before the
+    /// Checks whether there is capacity for another request of this tenant. It is called before the
     /// body is read.
     fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError>;
 
@@ -58,8 +58,8 @@ pub trait Consumer: Send + Sync + 'static {
     }
 }
 
-/// A request that a consumer will accept, and for which it has reserved room. If it is dropped, the
-/// request is not stored, and a retry counts as new.
+/// A request that a consumer will accept, and for which it has reserved capacity. If it is dropped,
+/// the request is not stored, and a retry counts as new.
 #[must_use = "nothing is written until it is committed"]
 pub struct Prepared<'a, T = Option<PartialSuccess>> {
     /// The number of spans, data points, log records or profiles, including those that are not

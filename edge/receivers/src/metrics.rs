@@ -30,7 +30,7 @@ metrics! {
         };
         /// Open connections to the OTLP ports.
         Gauge "tributary_edge_connections" => pub connections;
-        /// Connections that were closed to make room for new ones, beginning with the one that was
+        /// Connections that were evicted in favour of new ones, beginning with the one that was
         /// idle longest.
         Counter "tributary_edge_connections_evicted_total" => pub connections_evicted;
         /// Connections that were closed because of a client error: a header timeout, a failed TLS

@@ -81,7 +81,8 @@ impl Dedup {
         }
     }
 
-    /// Makes room in the index for this many further entries, to save time when they are added.
+    /// Reserves capacity in the index for this many further entries, to save time when they are
+    /// added.
     pub(crate) fn reserve(&self, entries: u64) {
         self.shared.lock().table.reserve(entries);
     }
@@ -117,8 +118,8 @@ impl Dedup {
         self.shared.lock().table.entries(range).collect()
     }
 
-    /// This lets entries expire too, so that requests which are rejected for lack of room make
-    /// room.
+    /// This lets entries expire too, so that requests which are rejected for lack of capacity free
+    /// some.
     pub(crate) fn occupancy(&self, now: Uptime) -> Occupancy {
         self.shared.lock().table.occupancy(now)
     }

@@ -134,7 +134,7 @@ async fn requests_beyond_the_maximum_number_of_waiters_are_told_to_try_again() {
     for waiter in waiters {
         assert_eq!(outcome(waiter).await, Ok(answer()));
     }
-    // The waiters are gone, so there is room for others.
+    // The waiters are gone, so there is capacity for others.
     let (first, waits) = match dedup.register(Fingerprint(5), NOW) {
         Registration::New(first) => (first, dedup.register(Fingerprint(5), NOW)),
         other => panic!("it is not new: {other:?}"),

@@ -154,7 +154,7 @@ impl DedupTable {
         }
         self.evict_for(self.history.bytes_to_push(request.answer));
         self.history.push(request);
-        // Without room for another bucket, look-ups get slower, but still work.
+        // Without capacity for another bucket, look-ups get slower, but still work.
         let needs_bucket = self.history.len() > self.history.buckets();
         if needs_bucket && self.has_capacity_for(self.history.bytes_to_add_bucket()) {
             self.history.add_bucket();
@@ -221,7 +221,7 @@ impl DedupTable {
         }
     }
 
-    /// Removes the oldest entries until there is room for `bytes` more, or no entry is left.
+    /// Evicts the oldest entries until there is capacity for `bytes` more, or no entry is left.
     fn evict_for(&mut self, bytes: usize) {
         while !self.has_capacity_for(bytes)
             && let Some(uptime) = self.history.pop()

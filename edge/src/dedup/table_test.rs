@@ -283,7 +283,7 @@ fn expired_entries_that_are_still_in_memory_do_not_count_as_evicted() {
     let full = table.len();
     table.remember(remembered(1 << 90, 200, 0));
     assert_eq!(table.evicted(), 0);
-    assert!(table.len() < full - EXPIRED_PER_CALL as u64, "it removed entries to make room");
+    assert!(table.len() < full - EXPIRED_PER_CALL as u64, "it evicted entries");
 }
 
 #[test]

@@ -82,7 +82,7 @@ pub(crate) struct Outbox {
     has_deferred_purges: Arc<AtomicBool>,
     /// Since when the disk is full while the outbox has many kept messages and no waiting ones.
     blocking_since: Option<Instant>,
-    /// Above this size in bytes, the kept messages are removed to make room for waiting ones.
+    /// Above this size in bytes, the kept messages are evicted in favour of waiting ones.
     evict_above_bytes: u64,
     /// The size of one append, in bytes. It has to fit into a segment.
     most_bytes: usize,
@@ -104,7 +104,7 @@ impl Outbox {
         let mut opened = StreamsService::open(files.clone(), dir.clone(), options).await?;
         let present_bytes = opened.1.reader().usage().bytes;
         if present_bytes > limit_bytes / 2 {
-            // The limit may have been higher. Removing messages needs room in the log too.
+            // The limit may have been higher. Removing messages needs space in the log too.
             options.max_bytes = limit_bytes.max(present_bytes + MIN_SEGMENTS * segment_bytes);
             drop(opened);
             opened = StreamsService::open(files, dir, options).await?;

@@ -1,5 +1,6 @@
 //! The handle by which requests reach an edge, and the queue in which their records wait for the
-//! journal. Room in that queue is reserved first, so that a request can still be given up.
+//! journal. Capacity in that queue is reserved first, so that a request can still be given up. A
+//! full queue causes backpressure.
 
 use std::sync::{Arc, OnceLock};
 
@@ -98,7 +99,7 @@ impl PendingRequest {
     }
 }
 
-/// A record for which the journal's queue has room. If it is dropped, nothing is written.
+/// A record for which the journal's queue has capacity. If it is dropped, nothing is written.
 #[must_use = "it is not written yet"]
 pub(crate) struct ReservedRecord {
     record: Bytes,
@@ -204,7 +205,7 @@ impl EdgeHandle {
         self.reserve(record, payload, 0)
     }
 
-    /// Reserves room for the largest part, which is in memory twice while it is written.
+    /// Reserves capacity for the largest part, which is in memory twice while it is written.
     pub(crate) fn reserve_parts(
         &self,
         parts: Vec<RequestSamples>,
@@ -224,7 +225,7 @@ impl EdgeHandle {
         while let Some(part) = parts.next() {
             let (record, payload) =
                 off_runtime_if_large(part.bytes(), || self.encode_samples(part, delivery));
-            // The last record takes the room along, since it may outlive this future.
+            // The last record takes the reservation along, since it may outlive this future.
             let bytes = if parts.peek().is_none() { permit.num_permits() } else { 0 };
             let permit = permit.split(bytes).expect("it has as many");
             self.write(sender, ReservedRecord { record, payload, permit }).await?;
@@ -325,7 +326,7 @@ impl EdgeHandle {
         Ok(ReservedRecord { record, payload, permit })
     }
 
-    /// Takes room in the queue for a request that already has `held_bytes` of it.
+    /// Takes capacity in the queue for a request that already has `held_bytes` of it.
     fn acquire_queue(
         &self,
         bytes: usize,

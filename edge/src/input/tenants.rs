@@ -63,7 +63,7 @@ pub(crate) struct EdgeTenant {
     memory_limits: MemoryLimits,
     otlp_rules: Option<OtlpMetrics>,
     otlp_metrics: OnceLock<TenantMetrics>,
-    /// Whether the tenant has to leave room for others.
+    /// Whether the tenant has to leave capacity for others.
     pub(crate) is_shared: bool,
     shares: Arc<Mutex<Shares>>,
 }

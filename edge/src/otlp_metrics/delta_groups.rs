@@ -52,7 +52,7 @@ impl<'a> DeltaGroups<'a> {
         self.add_group(&labels, amount.map(Increment::Amount), checks)
     }
 
-    /// Finds the groups in the edge's table, or adds them if there is room for all.
+    /// Finds the groups in the edge's table, or adds them if there is capacity for all.
     pub(super) fn intern(
         &self,
         table: &GroupTable,
@@ -60,7 +60,7 @@ impl<'a> DeltaGroups<'a> {
     ) -> Option<Vec<Interned>> {
         let interned = table.intern_together(checks.tenant(), &self.wanted);
         if interned.is_none() {
-            let problem = "the edge has no room for more series of deltas, so drop labels or \
+            let problem = "the edge has no capacity for more series of deltas, so drop labels or \
                            raise the limits of label sets";
             self.reject("delta_series", problem, checks);
         }

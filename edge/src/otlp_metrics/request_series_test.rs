@@ -16,7 +16,7 @@ use crate::remote_write::SeriesChecks;
 const NOW_MS: i64 = 10_000_000;
 const NOW_NS: i64 = NOW_MS * 1_000_000;
 
-/// The edge has the region `eu`, and room for four series of deltas.
+/// The edge has the region `eu`, and capacity for four series of deltas.
 fn read(rules: Value, metrics: Value) -> Result<RequestSeries, IngestError> {
     let resource = json!({"attributes": attributes(&[("service.name", "cart"), ("service.namespace", "shop"), ("host.name", "a")])});
     let request = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": metrics}]}]});
@@ -128,7 +128,7 @@ fn at_the_limit_a_histogram_is_stored_or_rejected_as_a_whole() {
     let series =
         read(json!({}), json!([histogram("a", 5), histogram("b", 5), histogram("a", 5)])).unwrap();
     assert_eq!((series.deltas.cells.len(), series.rejected_points), (14, 1));
-    assert!(series.rejected.message().unwrap().contains("no room"));
+    assert!(series.rejected.message().unwrap().contains("no capacity"));
 }
 
 #[test]

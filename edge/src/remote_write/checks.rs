@@ -36,7 +36,7 @@ pub struct Rejected(BTreeMap<&'static str, (u64, String)>);
 impl<'a> SeriesChecks<'a> {
     /// `retention` is how long the tenant's samples are kept.
     pub fn new(account: &'a Account, limits: &Limits, now_ms: i64, retention: Duration) -> Self {
-        // Idle series are forgotten by this call, which makes room for those of the request.
+        // Idle series are forgotten by this call, which frees capacity for those of the request.
         account.count_active_series();
         SeriesChecks {
             account,

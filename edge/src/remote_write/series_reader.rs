@@ -21,7 +21,7 @@ const MEMORY_PER_BYTE: usize = 6;
 /// The memory for each byte of a histogram while it is converted. A byte can be a bucket, which is
 /// then in three growing vectors.
 const HISTOGRAM_MEMORY_PER_BYTE: usize = 48;
-/// The largest histogram as it is sent, in bytes. It has room for 16 times the buckets that are
+/// The largest histogram as it is sent, in bytes. It can hold 16 times the buckets that are
 /// stored, as floats.
 const MAX_HISTOGRAM_BYTES: usize = 128 << 10;
 

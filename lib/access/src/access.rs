@@ -98,7 +98,7 @@ impl Access {
         &self.probe_key.0
     }
 
-    /// Whether a tenant has to leave room for others. The tenant `default` of a cluster without
+    /// Whether a tenant has to leave capacity for others. The tenant `default` of a cluster without
     /// others may use everything.
     pub fn is_shared(&self, tenant: &Tenant) -> bool {
         !tenant.is_built_in()

@@ -1,4 +1,4 @@
-//! The open connections of a server, and which one is evicted when there is no room for a new one.
+//! The open connections of a server, and which one is evicted when there is no slot for a new one.
 //!
 //! It costs a client little to open a connection and send next to nothing. If new connections only
 //! waited for such ones to end, a few thousand of them could block all others until they time out.

@@ -190,8 +190,8 @@ pub trait ColumnFamilies: Send + Sync + 'static {
     /// A view of the current rows that later writes do not change.
     fn snapshot(&self) -> Arc<dyn Snapshot>;
     /// Frees the disk space of deleted rows. `false` if a snapshot still reads them, or if there
-    /// was no room to rewrite the rows beside them: call it again later. The default does nothing,
-    /// for memory that frees them anyway.
+    /// was no free space to rewrite the rows beside them: call it again later. The default does
+    /// nothing, for memory that frees them anyway.
     async fn reclaim(&self, _deleted: DeletedRange) -> Result<bool> {
         Ok(true)
     }
@@ -229,7 +229,7 @@ pub trait Snapshot: Send + Sync {
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Vec<KeyValue>>>;
     /// The first `limit` rows of a range. To continue, start after the last key. It is for rows
-    /// that are read once, so they take no room in a cache.
+    /// that are read once, so they take no space in a cache.
     async fn page(
         &self,
         family: ColumnFamilyId,

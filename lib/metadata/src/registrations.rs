@@ -67,7 +67,7 @@ pub struct Applicant {
     pub token: Fingerprint,
     pub key: String,
     pub is_core: bool,
-    /// A valid name without a role, with room for a suffix.
+    /// A valid name without a role, with space for a suffix.
     pub wanted_name: String,
     pub now_ms: i64,
     /// This and the hosts count only if the token is for any region.

@@ -65,11 +65,11 @@ pub enum Rejection {
     #[error("{0} is running: use 'tributary ctl core drain {0}'")]
     CoreRunning(String),
     #[error(
-        "{group} has no majority without {core} ({shortage}): start the cores that are down first, or see 'When a shard is lost' in docs/guides/backup.md"
+        "{group} has no quorum without {core} ({shortage}): start the cores that are down first, or see 'When a shard is lost' in docs/guides/backup.md"
     )]
     NeededForQuorum { group: RaftGroupId, core: String, shortage: String },
     #[error(
-        "the cluster has a majority, so it needs no force: use 'tributary ctl core remove' for a core that is lost"
+        "the cluster has a quorum, so it needs no force: use 'tributary ctl core remove' for a core that is lost"
     )]
     HasQuorum,
     #[error("{0} has answered within the last seconds, so it is not lost")]
@@ -109,7 +109,7 @@ pub enum Rejection {
     )]
     NotStopped { shard: u16, index: u64 },
     #[error(
-        "shard {0} has a majority of healthy replicas, so it needs no rebuild: use --force to rebuild it anyway"
+        "shard {0} has a quorum of healthy replicas, so it needs no rebuild: use --force to rebuild it anyway"
     )]
     ShardWorks(u16),
     #[error(

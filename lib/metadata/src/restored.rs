@@ -26,7 +26,7 @@ pub struct RestoredState {
     pub is_copy: bool,
 }
 
-/// The cores that go on without the lost majority of their cluster.
+/// The surviving cores, which go on after their cluster has lost its quorum.
 #[derive(Clone, Debug)]
 pub struct Survivors {
     pub cores: BTreeSet<u64>,

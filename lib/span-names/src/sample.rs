@@ -1,7 +1,7 @@
 //! Samples of span names, with a limit in bytes.
 //!
-//! A sample has each name once, with its number of spans. So a few frequent names take no room from
-//! the rare ones. When it is too large, it keeps each span with the probability of one half.
+//! A sample has each name once, with its number of spans. So a few frequent names take no capacity
+//! from the rare ones. When it is too large, it keeps each span with the probability of one half.
 
 use std::collections::BTreeMap;
 

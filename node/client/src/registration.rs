@@ -14,7 +14,7 @@ use tributary_link::pki::TrustedCas;
 use crate::connect::connect;
 
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
-/// majority.
+/// quorum.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub struct GrpcRegistrar;

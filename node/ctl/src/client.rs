@@ -26,7 +26,7 @@ use tributary_runtime::{Clock, SystemClock};
 use crate::session_file::SessionFile;
 
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
-/// majority.
+/// quorum.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_API_KEY";

@@ -17,7 +17,7 @@ use tributary_metadata::{Actor, AuditEvent, AuditOwner, AuditRecord};
 use tributary_oidc::SignInError;
 use tributary_raft::{AuditScope, Cluster};
 
-/// A request that has changed nothing has to respond also while the cluster has no majority.
+/// A request that has changed nothing has to respond also while the cluster has no quorum.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The guard has to be added afterwards, so that it runs first.

@@ -198,7 +198,7 @@ fn log_membership(config: &Config, membership: &Membership, is_peer: bool) {
         [config.settings(), Settings::default(), membership.settings].map(Settings::by_name);
     // A file that leaves a setting at its default does not ask for anything.
     ignored.retain(|name, value| ![usual[name], in_use[name]].contains(value));
-    // Any other core applies its file, if only once a full disk has room again.
+    // Any other core applies its file, if only once a full disk has free space again.
     if is_peer && !ignored.is_empty() {
         warn!(
             "the cluster has its own {}, and the configuration file has no effect on that: use 'tributary ctl settings set'",

@@ -17,7 +17,7 @@ use crate::backup;
 use crate::kubernetes::{self, FirstStart};
 
 const TOKEN_VARIABLE: &str = "TRIBUTARY_TOKEN";
-/// The longest name that a node takes from its machine. It leaves room for a suffix.
+/// The longest name that a node takes from its machine. It leaves space for a suffix.
 const MAX_HOST_NAME_BYTES: usize = 48;
 
 /// A node that has already joined needs none of these options.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 pub(crate) struct Activity {
     /// The local replica heard its leader, led itself, or voted for a candidate.
     pub(crate) leader: LastSeen,
-    /// The Raft group had a leader that a majority followed.
+    /// The Raft group had a leader that a quorum followed.
     pub(crate) quorum: LastSeen,
     /// The local replica had all committed entries.
     pub(crate) current: LastSeen,

@@ -122,7 +122,7 @@ impl Instance {
         let acknowledged = metrics.borrow_watched().last_quorum_acked;
         match self.raft.client_write(Proposal::Inline(content.clone())).await {
             // The leader has no lease, because it is new or has been idle for a day. It gets one
-            // when a majority responds.
+            // when a quorum responds.
             Err(error) if error.forward_to_leader().is_some_and(|to| to.leader_id.is_none()) => {
                 self.raft.trigger().heartbeat().await?;
                 let renewed = metrics.wait_until(|now| {

@@ -223,11 +223,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     /// The saved members are committed, so openraft applies the log up to them at its start.
-    /// Otherwise a leader that needs a lagging member for its majority could not export a replica
+    /// Otherwise a leader that needs a lagging member for its quorum could not export a replica
     /// that fits its members.
     ///
     /// A sole member applies its whole log before its election. The election appends an entry, and
-    /// a full log has room for that only after a checkpoint of applied entries.
+    /// a full log has space for that only after a checkpoint of applied entries.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         if self.has_sole_leader {
             return Ok(self.last());

@@ -36,7 +36,7 @@ pub(crate) struct Machine {
 }
 
 /// The backoff before `apply` retries after an open shard has rejected entries, as it does when it
-/// has no room.
+/// has no free space.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl Machine {

@@ -82,8 +82,8 @@ pub(crate) fn first_members(voters: BTreeSet<u64>, learners: BTreeSet<u64>) -> S
     StoredMembership::new(None, Membership::new_with_defaults(vec![voters], learners))
 }
 
-/// Whether the cores that meet a condition are a majority of the voters; during a change, of the
-/// old and of the new ones.
+/// Whether the cores that meet a condition are a quorum, that is, more than half of the voters;
+/// during a change, of the old and of the new ones.
 pub(crate) fn is_joint_quorum(members: &Members, is_met: impl Fn(u64) -> bool) -> bool {
     members.get_joint_config().iter().all(|voters| is_quorum(voters, &is_met))
 }

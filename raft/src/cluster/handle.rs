@@ -114,7 +114,7 @@ impl Cluster {
         self.groups.leads_rule_states()
     }
 
-    /// Changes the cluster metadata as soon as a majority takes part, however long that takes.
+    /// Changes the cluster metadata as soon as a quorum takes part, however long that takes.
     pub async fn change_eventually(&self, command: MetadataCommand) -> Result<(), Rejection> {
         self.groups.change_state_eventually(&command).await
     }
@@ -124,7 +124,7 @@ impl Cluster {
         self.groups.change_rule_states(command).await
     }
 
-    /// Changes the states of rules as soon as a majority takes part.
+    /// Changes the states of rules as soon as a quorum takes part.
     pub async fn change_rule_states_eventually(
         &self,
         command: &RuleChange,
@@ -146,7 +146,7 @@ impl Cluster {
         self.group(group.into()).leader()
     }
 
-    /// Whether this core leads a Raft group, a majority follows it, and it has applied all entries
+    /// Whether this core leads a Raft group, a quorum follows it, and it has applied all entries
     /// of earlier leaders.
     pub fn is_confirmed_leader(&self, group: RaftGroupId) -> bool {
         self.group(group).leadership().is_some_and(|leadership| leadership.applied.is_some())

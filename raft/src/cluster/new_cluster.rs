@@ -1,4 +1,4 @@
-//! Begins a new generation of the cluster from this core's replicas, without a majority (decision
+//! Begins a new generation of the cluster from this core's replicas, without a quorum (decision
 //! 0088).
 //!
 //! ```text

@@ -75,7 +75,7 @@ impl Cluster {
         self.groups.of(shard).activity.is_refusing()
     }
 
-    /// Whether most disks that hold a shard have room for batches.
+    /// Whether most disks that hold a shard have free space for batches.
     pub fn has_disk_space(&self, shard: ShardId) -> bool {
         self.groups.has_disk_space(shard)
     }

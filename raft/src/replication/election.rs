@@ -151,7 +151,7 @@ impl RaftGroup {
             // times.
             let hears_leader = self.activity.leader.is_within(self.node.election_timeout() * 3 / 4);
             // openraft would let a leader reject votes for its whole lease, even one that has
-            // stalled or has lost its majority.
+            // stalled or has lost its quorum.
             if hears_leader || instance.leading_vote().is_some() {
                 let is_granted =
                     !hears_leader && request.last.map(id_from_wire) >= instance.log.last();

@@ -54,7 +54,7 @@ impl ReplicaExports {
         // From now on, the log keeps the entries that the member needs after its copy.
         group.activity.copy.record();
         if request.has_no_log {
-            // A majority commits this entry without the member. So the export has all that the
+            // A quorum commits this entry without the member. So the export has all that the
             // member can have acknowledged, and no candidate for which it may have voted can still
             // win.
             let written = timeout(PROPOSE_TIMEOUT, group.write(Bytes::new()))

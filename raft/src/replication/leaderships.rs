@@ -27,7 +27,7 @@ pub(crate) struct Leadership {
     pub(super) instance: Arc<Instance>,
     pub(super) vote: Vote,
     pub(super) members: Arc<StoredMembers>,
-    /// The number of applied entries, if a majority follows this core and it has applied all
+    /// The number of applied entries, if a quorum follows this core and it has applied all
     /// entries of earlier leaders.
     pub(crate) applied: Option<u64>,
 }
@@ -42,7 +42,7 @@ impl Leadership {
 /// The side of the leader.
 impl RaftGroup {
     /// Returns `None` unless this core leads. A leader whose disk fails keeps silent, so that the
-    /// others elect a new one. If a majority has responded lately, this also records in `activity`
+    /// others elect a new one. If a quorum has responded lately, this also records in `activity`
     /// that the Raft group works.
     pub(crate) fn leadership(&self) -> Option<Leadership> {
         let instance = self.running()?;

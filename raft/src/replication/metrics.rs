@@ -35,7 +35,7 @@ struct Requests {
 metric_specs! {
     /// 1 if this core can reach the other core, and 0 otherwise.
     Gauge "tributary_core_up" ["core"] => CORE_UP;
-    /// Shards for which this core has not known a leader with a majority for 5 seconds.
+    /// Shards for which this core has not known a leader with a quorum for 5 seconds.
     Gauge "tributary_raft_shards_without_leader" => WITHOUT_LEADER;
     /// Shards that this core leads, and that have a replica that is down or lagging.
     Gauge "tributary_raft_shards_under_replicated" => UNDER_REPLICATED;

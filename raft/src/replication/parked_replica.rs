@@ -1,4 +1,4 @@
-//! Begins a new timeline for a shard that has lost its majority.
+//! Begins a new timeline for a shard that has lost its quorum.
 //!
 //! ```text
 //! BeginRebuild ─▶ all cores park their replicas ─▶ one core fills its replica, and seals it as the sole member

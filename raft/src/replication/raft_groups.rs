@@ -182,7 +182,7 @@ impl RaftGroups {
         timeout(PROPOSE_TIMEOUT, in_use).await.map_err(|_| lags())
     }
 
-    /// Changes the cluster metadata as soon as a majority takes part, however long that takes.
+    /// Changes the cluster metadata as soon as a quorum takes part, however long that takes.
     pub async fn change_state_eventually(
         &self,
         command: &MetadataCommand,
@@ -195,7 +195,7 @@ impl RaftGroups {
         change(&self.rule_states, command.encode()).await
     }
 
-    /// Changes the states of rules as soon as a majority takes part.
+    /// Changes the states of rules as soon as a quorum takes part.
     pub async fn change_rule_states_eventually(
         &self,
         command: &RuleChange,

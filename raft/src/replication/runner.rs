@@ -354,7 +354,7 @@ impl Runner {
         }
     }
 
-    /// Waits until the budget for copies has room for this shard. A shard whose size is unknown
+    /// Waits until the budget for copies has capacity for this shard. A shard whose size is unknown
     /// counts as large.
     async fn copy_permit(&self) -> SemaphorePermit<'_> {
         let leader = self.group().leader().unwrap_or_default();

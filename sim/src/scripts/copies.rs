@@ -122,7 +122,7 @@ pub(super) async fn a_core_that_missed_purged_metadata_follows_again(cores: &Cor
 pub(super) async fn a_core_that_lags_in_one_shard_answers_for_the_others(cores: &Cores) {
     let [_, second, third, ..] = &cores.all;
     // Neither the second nor the third core can then serve all shards, and the first serves none.
-    // It keeps running, since a replica without a majority soon counts as lagging too.
+    // It keeps running, since a replica without a quorum soon counts as lagging too.
     cores.lose(|names, request| match raft_group_of(request) {
         Some(0) => names.contains(&"core-3"),
         Some(1) => names.contains(&"core-2"),

@@ -125,7 +125,7 @@ pub(super) async fn nearly_full_disks_refuse_batches_and_take_everything_else(co
     );
 }
 
-pub(super) async fn an_edge_delivers_to_the_other_shards_while_one_has_no_majority(cores: &Cores) {
+pub(super) async fn an_edge_delivers_to_the_other_shards_while_one_has_no_quorum(cores: &Cores) {
     let [first, ..] = &cores.all;
     cores.lose(|_, request| raft_group_of(request) == Some(0));
     let edge = EdgeNode::start(1, "north", cores).await;

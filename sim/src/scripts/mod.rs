@@ -81,7 +81,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     faults::a_core_that_was_partitioned_deposes_no_leader {}
     faults::a_leadership_transfer_that_is_lost_ends_in_an_election {}
     faults::nearly_full_disks_refuse_batches_and_take_everything_else {}
-    faults::an_edge_delivers_to_the_other_shards_while_one_has_no_majority {}
+    faults::an_edge_delivers_to_the_other_shards_while_one_has_no_quorum {}
     faults::a_leader_whose_log_or_tables_fail_gives_up_leadership { head_bytes: 0 }
     faults::an_entry_that_panics_stops_only_its_shard_until_it_is_skipped {}
     sampling::traces_stay_whole_when_an_edge_and_the_relay_lose_power {}

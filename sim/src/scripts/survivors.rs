@@ -14,7 +14,7 @@ use crate::disk::Step;
 pub(super) async fn one_survivor_goes_on_and_the_old_cores_are_refused(cores: &Cores) {
     let [first, second, survivor, fourth, fifth, _] = &cores.all;
     survivor.change(join_edge(7, "edge/eu")).await;
-    for (lost, reason) in [(&[][..], "has a majority"), (&[first, second], "is not lost")] {
+    for (lost, reason) in [(&[][..], "has a quorum"), (&[first, second], "is not lost")] {
         assert!(refusal(survivor, lost).await.contains(reason));
     }
     cores.lose_for_good(&[first, second]);
@@ -25,7 +25,7 @@ pub(super) async fn one_survivor_goes_on_and_the_old_cores_are_refused(cores: &C
     cores.force_new_cluster().await;
     cores.send(4..=4).await;
     assert!(survivor.handle().cluster.metadata().edges.contains_key("7"));
-    // Together they are a majority of the old cluster.
+    // Together they form a quorum of the old cluster.
     let reason = "removed from its cluster";
     tokio::join!(first.is_refused(reason), second.is_refused(reason));
     cores.lose_for_good(&[first, second]);

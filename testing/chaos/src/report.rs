@@ -135,7 +135,7 @@ impl fmt::Display for Report {
         if let Some(disk) = &self.disk {
             writeln!(
                 f,
-                "- the disk: {} power cuts, {} of them at a step of the disk; {} writes (without room: {}), {} \
+                "- the disk: {} power cuts, {} of them at a step of the disk; {} writes (without free space: {}), {} \
                  syncs of files (failed: {}), {} of folders",
                 disk.cuts,
                 disk.sprung,

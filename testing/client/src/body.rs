@@ -43,7 +43,7 @@ impl Body {
         self.framed.slice(GRPC_HEAD_BYTES..)
     }
 
-    /// Fills in the prefix, for which `framed` has room at its start.
+    /// Fills in the prefix, for which `framed` has space at its start.
     fn with_prefix(mut framed: Vec<u8>, encoding: Option<&'static str>) -> Body {
         let len = u32::try_from(framed.len() - GRPC_HEAD_BYTES).expect("no body has 4 GiB");
         framed[0] = encoding.is_some().into();

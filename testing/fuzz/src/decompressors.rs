@@ -51,7 +51,7 @@ fn unpacked(coding: &'static str, parts: impl Iterator<Item = Bytes>) -> Result<
     assert_eq!(left_bytes, 0, "{coding}: bytes were not given back");
     if let Err(refused) = &body {
         let is_known = matches!(refused, Refused::BadData(_) | Refused::TooLarge);
-        assert!(is_known, "{coding}: {refused:?}, though there was room for the largest state");
+        assert!(is_known, "{coding}: {refused:?}, though the budget could hold the largest state");
     }
     body
 }

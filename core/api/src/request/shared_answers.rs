@@ -80,7 +80,7 @@ impl SharedAnswers {
         SharedAnswers { access, slots: Arc::default() }
     }
 
-    /// `None` if the request does not share, or if there is no room.
+    /// `None` if the request does not share, or if the cache is full.
     fn slot_of(&self, request: &Request) -> Option<Arc<OnceCell<Answer>>> {
         let headers = request.headers();
         let uri = request.uri();

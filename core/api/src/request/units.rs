@@ -8,7 +8,7 @@ use tributary_rules::parse_duration;
 
 use super::error::{ApiError, excerpt};
 
-/// Maximum distance of a time from 1970. It leaves room for sums in an `i64`.
+/// Maximum distance of a time from 1970. Sums of such times still fit into an `i64`.
 const MAX_MS: f64 = (i64::MAX / 1_000) as f64;
 
 /// Parses seconds since 1970, with decimals, or an RFC 3339 time.

@@ -34,7 +34,7 @@ use crate::ha_pairs::HaPairs;
 use crate::status::{EdgeReport, EdgeReports};
 use crate::templates::TemplateLearner;
 
-const NO_QUORUM: &str = "this core cannot reach a majority of the cores";
+const NO_QUORUM: &str = "this core cannot reach a quorum of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which a `Watch` waits for a change.

@@ -61,7 +61,7 @@ pub(super) fn backup_warnings(
     {
         let [from, to] = [from_ms, to_ms].map(rfc3339::format);
         warnings.push(format!(
-                "the backup is complete again, but no moment between {from} and {to} can be restored, since the log had no room for that time: raise store.max_log_size"
+                "the backup is complete again, but no moment between {from} and {to} can be restored, since the log was too small to hold that time: raise store.max_log_size"
             ));
     }
     warnings.extend(state.backup.verification.problems.first().map(|problem| {

@@ -30,14 +30,14 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
     }
 }
 
-/// A Raft group has no leader for a moment at every election, so a majority of healthy replicas
+/// A Raft group has no leader for a moment at every election, so a quorum of healthy replicas
 /// counts too.
 pub(crate) fn has_quorum(group: &ShardStatus, metadata: &ClusterMetadata) -> bool {
     let placement = metadata.placements.get(&RaftGroupId(group.shard));
     !group.leader.is_empty() || placement.is_none_or(|placement| have_quorum(placement, group))
 }
 
-/// A Raft group in which a core votes, and whose working replicas are no majority.
+/// A Raft group in which a core votes, and whose working replicas form no quorum.
 pub(crate) fn group_that_needs<'a>(
     core: u64,
     status: &'a StatusResponse,
@@ -80,12 +80,12 @@ pub(crate) fn is_heard(status: &StatusResponse, id: u64) -> bool {
     status.cores.iter().any(|core| core.round_trips_us.contains_key(&id_text(id)))
 }
 
-/// Whether the cluster metadata and the states of rules have a majority.
+/// Whether the cluster metadata and the states of rules have a quorum.
 pub(crate) fn can_change(status: &StatusResponse, metadata: &ClusterMetadata) -> bool {
     status.metadata.iter().chain(&status.rule_states).all(|group| has_quorum(group, metadata))
 }
 
-/// The core that would begin a new cluster without the majority. All survivors choose the same one.
+/// The core that would begin a new cluster without a quorum. All survivors choose the same one.
 pub(crate) fn best_survivor(cluster: &Cluster, status: &StatusResponse) -> Option<u64> {
     let membership = cluster.membership();
     let cores = membership.cores.keys().copied().filter(|id| !membership.is_lost(*id));

@@ -58,7 +58,7 @@ fn about_shards(
             "and you accept that those without a replica or a backup begin empty, run 'tributary ctl shard rebuild --force'"
         };
         warnings.push(format!(
-            "{} of {} shards have no majority of healthy replicas: start the cores that are down. If the replicas are lost, {advice}",
+            "{} of {} shards have no quorum of healthy replicas: start the cores that are down. If the replicas are lost, {advice}",
             lost.len(),
             shards.len()
         ));
@@ -155,7 +155,7 @@ fn about_absence(cluster: &Cluster, status: &StatusResponse, id: u64) -> String 
     let name = membership.name(id);
     if group_that_needs(id, status, &metadata).is_some() {
         return format!(
-            "{name} is unreachable, and cannot be removed or replaced while its shards have no majority"
+            "{name} is unreachable, and cannot be removed or replaced while its shards have no quorum"
         );
     }
     if let Err(reason) = metadata.may_replace(id, |other| cluster.is_up(other)) {
@@ -185,6 +185,6 @@ fn about_lost_quorum(cluster: &Cluster, status: &StatusResponse) -> String {
         Some(id) => format!("then on {}, {run}", membership.name(id)),
     };
     format!(
-        "the cluster has no majority: start the cores that are down. If their data is lost for good, {way_out}"
+        "the cluster has no quorum: start the cores that are down. If their data is lost for good, {way_out}"
     )
 }

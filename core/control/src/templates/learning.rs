@@ -42,7 +42,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// A name is established if it had so many spans in the day that ended this long ago.
 const ESTABLISHED_SPANS: f64 = 100.0;
 const ESTABLISHED_BEFORE_MS: i64 = 600_000;
-/// A service with less room gives up the templates that it no longer uses.
+/// A service with less free capacity gives up the templates that it no longer uses.
 const LITTLE_BYTES: usize = 8 << 10;
 /// The interval at which that is checked, and at which proposed templates get their kept names.
 const REVIEW_EVERY: Duration = Duration::from_secs(900);
@@ -212,7 +212,7 @@ impl TemplateLearner {
             let is_in_use = |text: &str| spans.contains_key(text) || in_use.in_rules.contains(text);
             changes.removed.extend(known.unused(now_ms - DAY_MS, is_in_use));
             if wants_more && changes.is_empty() {
-                warn!(%tenant, service, "a service has no room for more templates: pin more general ones with 'tributary ctl template pin'");
+                warn!(%tenant, service, "a service has no capacity for more templates: pin more general ones with 'tributary ctl template pin'");
             }
         }
         Ok(changes)

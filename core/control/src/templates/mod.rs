@@ -163,7 +163,7 @@ fn used_bytes(registry: &TenantRegistry, tenant: &Tenant) -> usize {
 }
 
 /// The bytes that learning may add to a service. It may have as much as its tenant has left, so
-/// other services and the operator still find room.
+/// other services and the operator still have capacity.
 fn free_bytes(registry: &TenantRegistry, tenant: &Tenant, service: &ServiceTemplates) -> usize {
     let of_tenant = used_bytes(registry, tenant);
     let of_all: usize = registry.templates.values().map(TenantTemplates::bytes).sum();

@@ -21,7 +21,7 @@ pub(crate) const WARM_UP_MS: i64 = 3 * HOUR_MS / 2;
 /// The steps that are read at once: at first, and at most.
 const FIRST_BLOCK_STEPS: usize = 10;
 const MAX_BLOCK_STEPS: usize = 240;
-/// The points that a row may take in each step, with room for more rows in the next read.
+/// The points that a row may take in each step, with a margin for more rows in the next read.
 const POINTS_PER_STEP: usize = 8;
 /// The changes that are followed to their roots in one step, and those whose last two weeks are
 /// read. The others wait, by their impact.

@@ -22,7 +22,7 @@ const PAGE: usize = 16;
 const MAX_PAGES: usize = 2 * Layout::MAX_BOUNDS / PAGE;
 /// Sorting so many listed buckets takes as long as adding up the pages of one step.
 const LISTED_PER_STEP: usize = 6;
-/// The room with which a list begins, unless there are fewer steps.
+/// The capacity with which a list begins, unless there are fewer steps.
 const FIRST_LISTED: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The JSON of a result as a sequence of short fragments.
 //!
 //! The text of a result can be a hundred times as large as the result, if histograms repeat. With
-//! fragments, a server writes only as much of it as its client has room for.
+//! fragments, a server writes only as much of it as its client can take (backpressure).
 
 use std::iter::once;
 use std::ops::Range;

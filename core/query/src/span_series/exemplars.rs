@@ -2,7 +2,7 @@
 //!
 //! The exemplars of a group belong to its calls, sum and count series, and each also to the lowest
 //! bucket that contains it. For long time ranges fewer exemplars are returned, since a graph has no
-//! room for more.
+//! capacity for more.
 
 use std::collections::BTreeMap;
 

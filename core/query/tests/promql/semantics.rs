@@ -395,7 +395,7 @@ async fn the_limit_covers_all_subqueries_of_a_query() {
 #[tokio::test]
 async fn a_large_allocation_is_checked_before_it_is_made() {
     let memory =
-        MemoryCheck::new(|bytes| if bytes > 1 << 20 { Err("no room".into()) } else { Ok(()) });
+        MemoryCheck::new(|bytes| if bytes > 1 << 20 { Err("no memory".into()) } else { Ok(()) });
     let options = Options { memory, ..Options::default() };
     let engine = Engine::new(options);
     let source = source_of(&[]);
@@ -404,7 +404,7 @@ async fn a_large_allocation_is_checked_before_it_is_made() {
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
     assert!(ask("sum_over_time(vector(1)[200s:1s])").await.is_ok());
     let e = ask("sum_over_time(vector(1)[1000000s:1s])").await.expect_err("memory is short");
-    assert!(e.to_string().contains("no room"), "{e}");
+    assert!(e.to_string().contains("no memory"), "{e}");
 }
 
 #[tokio::test]

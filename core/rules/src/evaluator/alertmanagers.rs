@@ -238,7 +238,7 @@ impl Target {
 type Encoded = (Labels, Arc<str>);
 
 impl Queue {
-    /// Returns false if there is no room.
+    /// Returns false if the queue is full.
     fn push(&self, role: &Arc<dyn RoleCheck>, labels: &Labels, alert: &Arc<str>) -> bool {
         let mut waiting = self.waiting.lock();
         if waiting.role.as_ref().is_none_or(|role| role.has_ended()) {

@@ -287,7 +287,7 @@ async fn full_queue_drops_new_alerts_but_takes_changes_of_those_that_wait() {
     sender.notify(&[alert("d", "dropped"), alert("a", "new")]);
     assert_eq!(sender.counters(), [0, 0, 1]);
 
-    // The smaller states make room.
+    // The smaller states free capacity.
     sender.notify(&[alert("b", "1"), alert("c", "1"), alert("e", "1")]);
     sleep(MOMENT).await;
     assert_eq!(server.take(1), ["a=new b=1 c=1 e=1"]);

@@ -70,7 +70,7 @@ struct State {
 struct TenantState {
     held: Resources,
     sent_bytes: u64,
-    /// Whether the tenant has to leave room for others.
+    /// Whether the tenant has to leave capacity for others.
     is_shared: bool,
     waiting: VecDeque<Waiter>,
 }

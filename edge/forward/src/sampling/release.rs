@@ -110,7 +110,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Durati
         }
     }
     forward(sampler, kept).await;
-    // The round counts all the same, because on a full disk trimming is what makes room.
+    // The round counts all the same, because on a full disk trimming is what frees space.
     if !new.is_empty()
         && let Err(error) = sampler.store_progress(new.end).await
     {
@@ -167,7 +167,7 @@ async fn forward(sampler: &TenantSampler, entries: Vec<AddressedEntry>) {
     .await;
 }
 
-/// Removes the records for which there is no room, and with `by_age` those whose time was over at
+/// Removes the records that exceed the limits, and with `by_age` those whose time was over at
 /// `now_ms`.
 fn expire(sampler: &TenantSampler, now_ms: i64, by_age: bool) {
     let TenantSampler { tenant, environment, metrics, .. } = sampler;

@@ -1,9 +1,10 @@
 //! Decides whether a new group gets an entry of its own, loses a label, or counts in an overflow
 //! group (decision 0091).
 //!
-//! A service may have as many groups as its tenant has room left, so there is always room for
-//! another service. Each of its labels may have a limited number of values. Beyond either limit, the
-//! service gets *exceptions*: groups with frequent values, and groups without the exploding label.
+//! A service may have as many groups as its tenant has free capacity for, so there is always
+//! capacity for another service. Each of its labels may have a limited number of values. Beyond
+//! either limit, the service gets *exceptions*: groups with frequent values, and groups without the
+//! exploding label.
 
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Group, GroupId, LimitedLabel, OVERFLOW};
@@ -17,7 +18,7 @@ use crate::overflow::{OverflowLevel, overflow_group};
 /// A new value of an exploding label is frequent after so many spans.
 const FREQUENT_SPANS: usize = 10;
 /// It needs one span more for each so many frequent groups that its service has. So ids that come in
-/// bursts cannot take the room of the values that are really frequent.
+/// bursts cannot take the capacity of the values that are really frequent.
 const GROUPS_PER_FURTHER_SPAN: usize = 4;
 /// A label with fewer values is not to blame for the size of its service.
 const MIN_GROWING_VALUES: usize = 8;
@@ -101,7 +102,7 @@ impl Table {
             let others = with_new_value.filter(|count| !count.label.is_of_aggregates());
             new.extend(others.filter(|count| count.values >= MIN_GROWING_VALUES));
         }
-        // The other half of the room for exceptions is for the groups that have lost a label.
+        // The other half of the capacity for exceptions is for the groups that have lost a label.
         if 2 * service.exceptions >= available.free() {
             let labels = Vec::from_iter(new.iter().map(|new| new.label));
             return Verdict::DropLabels(if labels.is_empty() { largest } else { labels });

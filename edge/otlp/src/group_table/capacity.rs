@@ -21,7 +21,7 @@ pub(super) struct TableCapacity {
     pub(super) other_bytes: usize,
 }
 
-/// The room for a tenant's groups of one volatile family, or of all other families.
+/// The capacity for a tenant's groups of one volatile family, or of all other families.
 #[derive(Clone, Copy)]
 pub(super) struct TenantCapacity {
     /// About so many more fit into the tenant's share of the table.
@@ -40,7 +40,8 @@ impl TenantCapacity {
         self.in_table > 0 && groups < self.in_table.max(SMALL_SERVICE_GROUPS).min(self.by_limit())
     }
 
-    /// With twice the limit, one service can have the whole limit, and the others still find room.
+    /// With twice the limit, one service can have the whole limit, and the others still have
+    /// capacity.
     fn by_limit(self) -> usize {
         self.limit.saturating_mul(2).saturating_sub(self.used)
     }

@@ -9,8 +9,8 @@ pub struct TenantLimits {
     pub by_tenant: BTreeMap<Tenant, GroupLimits>,
     /// The limits of all other tenants.
     pub usual: GroupLimits,
-    /// Whether a tenant may have only as many groups, and bytes of groups, as the table has room
-    /// left, so that others find room too.
+    /// Whether a tenant may have only as many groups, and bytes of groups, as the table has free
+    /// capacity for, so that some is left for others.
     pub is_shared: bool,
 }
 

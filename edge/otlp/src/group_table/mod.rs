@@ -8,8 +8,8 @@
 //! ([`admission`]). Once the table or a tenant is full, new groups are counted in
 //! [overflow groups](crate::overflow). So the rate, errors and durations of each service stay
 //! exact, and only span names and most dimensions are lost. Instances and the addresses of
-//! dependencies come and go in any number, so each of these gets at most a quarter of the room.
-//! Groups that are no longer used are retired, which makes room again.
+//! dependencies come and go in any number, so each of these gets at most a quarter of the capacity.
+//! Groups that are no longer used are retired, which frees capacity.
 //!
 //! **Retiring while requests are in progress.** A request that was read before a group was retired
 //! may still refer to its index. So the index is not reused until the last request of its
@@ -134,8 +134,8 @@ impl GroupTable {
     }
 
     /// Looks up groups of a volatile family that belong together, such as the buckets of a
-    /// histogram. If there is room for one more, and for the labels of all, those that are missing
-    /// are added. Otherwise it returns `None`, and uses no overflow group.
+    /// histogram. If there is capacity for one more, and for the labels of all, those that are
+    /// missing are added. Otherwise it returns `None`, and uses no overflow group.
     pub fn intern_together(
         &self,
         tenant: &Tenant,

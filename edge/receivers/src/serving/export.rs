@@ -92,7 +92,7 @@ impl ExportHandler {
         access.authorize(self.keys, headers, certificate, wanted, now_ms)
     }
 
-    /// Checks the API key of a request, and whether the consumer has room for it.
+    /// Checks the API key of a request, and whether the consumer has capacity for it.
     pub(crate) fn admit(
         &self,
         signal: Signal,

@@ -47,7 +47,7 @@ impl Shards for ScriptedShard {
 
     async fn report_loss(&self, _: EdgeId, report: ReportLoss) -> Result<(), String> {
         if *self.is_refusing_reports.lock() {
-            return Err("no majority".into());
+            return Err("no quorum".into());
         }
         self.reports.lock().push(report);
         Ok(())
@@ -94,7 +94,7 @@ async fn run_on(
     let (_outbox_runs, outbox_stops) = Shutdown::channel();
     tokio::spawn(service.run(outbox_stops));
     let messages = messages.into_iter().collect();
-    outbox.append(&mut BTreeMap::from([(SHARD, messages)]), &metrics).await.expect("has room");
+    outbox.append(&mut BTreeMap::from([(SHARD, messages)]), &metrics).await.expect("it fits");
     let (latest, receiver) = watch::channel(Latest::default());
     let closed = Arc::new(Notify::new());
     let sender = ShardSender {

@@ -24,7 +24,7 @@ async fn what_waited_for_hours_goes_in_parts() {
     for _ in 0..HOURS * 360 {
         let names = (0..20).map(|name| format!("span {name}"));
         let request = request(world.clock.now_ns(), names, &[]);
-        sent += world.edge.ingest(request).await.expect("there is room").accepted;
+        sent += world.edge.ingest(request).await.expect("there is capacity").accepted;
         sleep(Duration::from_secs(10)).await;
     }
     world.core.set_silent(false);

@@ -20,7 +20,7 @@ fn options() -> Options {
 async fn goes_on(world: &World, mut sent: u64) {
     let watermark_ms = world.core.complete_to_ms();
     for number in 0..60 {
-        world.send(&format!("late {number}")).await.expect("there is room");
+        world.send(&format!("late {number}")).await.expect("there is capacity");
         sent += 1;
         sleep(Duration::from_secs(5)).await;
         assert_eq!(world.core.complete_to_ms(), watermark_ms, "the watermark stays");
@@ -38,7 +38,7 @@ async fn goes_on(world: &World, mut sent: u64) {
 #[tokio::test(start_paused = true)]
 async fn a_start_with_a_clock_that_is_ahead_flushes_once_it_is_set_right() {
     let world = World::start_ahead(options(), DAY).await;
-    world.send("early").await.expect("there is room");
+    world.send("early").await.expect("there is capacity");
     sleep(Duration::from_secs(30)).await;
     world.clock.set_ahead(Duration::ZERO);
     goes_on(&world, 1).await;
@@ -48,7 +48,7 @@ async fn a_start_with_a_clock_that_is_ahead_flushes_once_it_is_set_right() {
 #[tokio::test(start_paused = true)]
 async fn a_clock_that_stepped_there_and_back_delays_no_flush() {
     let world = World::start(options()).await;
-    world.send("before").await.expect("there is room");
+    world.send("before").await.expect("there is capacity");
     world.clock.set_ahead(DAY);
     sleep(FLUSHED).await;
     world.clock.set_ahead(Duration::ZERO);
@@ -62,10 +62,10 @@ async fn the_watermark_advances_when_the_clock_has_reached_it() {
     sleep(Duration::from_secs(15)).await;
     world.clock.set_ahead(Duration::ZERO);
     let watermark_ms = world.core.complete_to_ms();
-    world.send("late").await.expect("there is room");
+    world.send("late").await.expect("there is capacity");
     sleep(Duration::from_secs(60)).await;
     assert_eq!((world.core.complete_to_ms(), world.counted().await), (watermark_ms, 1));
-    world.send("late as well").await.expect("there is room");
+    world.send("late as well").await.expect("there is capacity");
     sleep(Duration::from_secs(60)).await;
     assert!(world.core.complete_to_ms() > watermark_ms);
     assert_eq!(world.counted().await, 2);

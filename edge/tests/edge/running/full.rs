@@ -47,7 +47,7 @@ async fn a_full_journal_refuses_until_the_core_answers_with_no_restart() {
     world.core.set_silent(false);
     let is_trimmed = |world: &World| world.metrics().journal_bytes.get() < LIMIT_BYTES / 2;
     world.within(FLUSHED, is_trimmed).await.expect("the journal is trimmed");
-    world.send("one more").await.expect("there is room again");
+    world.send("one more").await.expect("there is capacity again");
     sleep(2 * FLUSHED).await;
     assert_eq!(world.counted().await, acked + 1, "what was acked, and that once");
     world.end().await;

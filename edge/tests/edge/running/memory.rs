@@ -39,11 +39,11 @@ async fn memory_of_others_rejects_requests_and_never_changes_what_is_counted() {
     let world = World::start(Options { memory_limits, ..Options::default() }).await;
     used.store(100, Relaxed);
     for name in ["first", "second", "third"] {
-        world.send(name).await.expect("there is room");
+        world.send(name).await.expect("there is capacity");
     }
     assert_eq!(world.metrics().spans_overflowed_memory.get(), 0);
     used.store(101, Relaxed);
-    let rejected = world.send("fourth").await.expect_err("there is no room");
+    let rejected = world.send("fourth").await.expect_err("there is no capacity");
     assert!(matches!(rejected, IngestError::Memory { .. }), "{rejected}");
     world.end().await;
 }
@@ -58,7 +58,7 @@ async fn a_backfill_is_flushed_before_its_windows_fill_the_memory() {
         for hour in hours {
             let names = (0..100).map(|name| format!("span {name}"));
             let late = request(world.clock.now_ns() - hour * HOUR_NS, names, &[]);
-            world.edge.ingest(late).await.expect("there is room");
+            world.edge.ingest(late).await.expect("there is capacity");
             sleep(Duration::from_millis(50)).await;
         }
         world.metrics().flushes.get()

@@ -46,14 +46,14 @@ fn values(edge: &EdgeHandle) -> BTreeMap<String, f64> {
 async fn open_windows_are_measured_once_a_second_at_most() {
     let world = World::start(Options::default()).await;
     let open = || world.metrics().open_deltas.get();
-    world.send("first").await.expect("there is room");
+    world.send("first").await.expect("there is capacity");
     assert_eq!(open(), 1);
     for number in 0..20 {
-        world.send(&format!("in the same second {number}")).await.expect("there is room");
+        world.send(&format!("in the same second {number}")).await.expect("there is capacity");
     }
     assert_eq!(open(), 1);
     sleep(Duration::from_secs(1)).await;
-    world.send("in the next").await.expect("there is room");
+    world.send("in the next").await.expect("there is capacity");
     assert_eq!(open(), 22);
     world.end().await;
 }

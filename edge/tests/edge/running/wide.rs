@@ -44,7 +44,7 @@ async fn requests_whose_groups_come_to_more_than_a_record_may_hold_are_acked() {
 #[tokio::test(start_paused = true)]
 async fn size_of_definitions_limits_the_requests_of_a_sync() {
     let world = World::start(options()).await;
-    world.send("first").await.expect("there is room");
+    world.send("first").await.expect("there is capacity");
     let syncs = world.metrics().journal_syncs.get();
     // 6 MiB of definitions each: two requests share a sync.
     let requests = [0, 100, 200, 300].map(|from| wide(&world, from..from + 100));

@@ -58,7 +58,7 @@ impl RequestSamplesBuilder {
         RequestSamplesBuilder { samples, ids: SeriesId::hasher(tenant) }
     }
 
-    /// Makes room for series whose encoded labels have this size. Growing would copy them.
+    /// Reserves capacity for series whose encoded labels have this size. Growing would copy them.
     pub fn reserve_labels(&mut self, bytes: usize) {
         self.samples.labels.reserve_exact(bytes);
     }

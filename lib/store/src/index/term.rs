@@ -34,7 +34,7 @@ impl TermRange {
         TermRange { from, to }
     }
 
-    /// The key, if the range has room for just one.
+    /// The key, if the range can hold just one.
     pub(super) fn only_key(&self) -> Option<&[u8]> {
         self.to.strip_suffix(&[0]).filter(|key| *key == self.from)
     }

@@ -249,11 +249,11 @@ async fn a_full_disk_closes_nothing() {
     assert_eq!(shard.propose(1).await, Ok(Ack::Applied));
     disk.set_capacity(Some(0));
     shard.refused(2).await;
-    shard.checkpoint().await.expect_err("there is no room");
+    shard.checkpoint().await.expect_err("the disk is full");
     assert_eq!(shard.seconds().await, [1]);
     disk.set_capacity(None);
     assert_eq!(shard.propose(2).await, Ok(Ack::Duplicate));
-    shard.checkpoint().await.expect("there is room again");
+    shard.checkpoint().await.expect("there is free space again");
     assert_eq!((shard.seconds().await, shard.reopened()), (vec![1, 2], 0));
     shard.end().await;
 }
@@ -290,7 +290,7 @@ async fn a_full_log_takes_entries_again_after_a_checkpoint() {
     shard.checkpoint().await.expect_err("no flush goes well");
     disk.clear_faults();
     shard.checkpoint().await.expect("the disk is well again");
-    // The entry that found the log full has waited for room.
+    // The entry that found the log full has waited for free space.
     assert_eq!(shard.propose(seq + 1).await, Ok(Ack::Duplicate));
     let all = u128::from(seq + 1);
     assert_eq!((shard.seconds().await.len() as u128, shard.spans().await), (all, all));

@@ -89,7 +89,7 @@ section! {
     /// Requests on disk that were not counted into batches yet.
     pub struct Journal {
         /// Maximum size. A full journal rejects requests, which clients send again, until the
-        /// outbox has room.
+        /// outbox has free space.
         pub max_size: Size = Size::gib(1),
     }
 }

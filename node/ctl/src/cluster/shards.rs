@@ -22,7 +22,7 @@ pub enum ShardCommand {
     /// Rebuilds shards that have lost most of their replicas, from a surviving replica or the
     /// backup, and from the edges
     Rebuild {
-        /// The default is all shards that have no majority
+        /// The default is all shards that have no quorum
         shards: Vec<u32>,
         /// Also rebuilds a shard that works, or one that will be empty because neither a replica
         /// nor a backup has it
@@ -76,7 +76,7 @@ async fn rebuild(request: RebuildShardsRequest, admin: AdminArgs) -> Result<()> 
     match admin.output {
         Output::Json => print_json(&json!({ "rebuilt": shards })),
         Output::Table if shards.is_empty() => {
-            println!("Every shard has a majority, so none was rebuilt.");
+            println!("Every shard has a quorum, so none was rebuilt.");
         }
         Output::Table => println!(
             "These shards accept writes again: {}. Remove the cores that are lost with 'tributary ctl core remove', and check with 'tributary ctl status --wait'.",

@@ -1,5 +1,5 @@
-//! The disk fills up under load and empties again. The product must reject what it has no room for,
-//! and accept requests again by itself; sometimes it is killed while the disk is full.
+//! The disk fills up under load and empties again. The product must reject what it has no space
+//! for, and accept requests again by itself; sometimes it is killed while the disk is full.
 
 use std::time::{Duration, Instant};
 

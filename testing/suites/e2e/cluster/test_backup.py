@@ -49,7 +49,7 @@ def test_a_shard_that_has_lost_replicas_is_rebuilt(cluster, replicas):
             shutil.rmtree(folder)
     cluster.start(*hit)
     eventually(lambda: not any(core["problem"] for core in first.ctl("status")["cores"]))
-    eventually(lambda: "1 of 2 shards have no majority" in first.ctl_text("status"))
+    eventually(lambda: "1 of 2 shards have no quorum" in first.ctl_text("status"))
     assert first.ctl("shard", "rebuild")["rebuilt"] == [1]
     cluster.settle()
     send(cluster, f"after-{replicas}")

@@ -22,7 +22,7 @@ def config(issuer):
 
 @pytest.fixture(scope="module")
 def replies_without_quorum(directory, config, issuer):
-    """The replies of a core that has restarted alone. Each request waits 15 s for a majority, so they run together."""
+    """The replies of a core that has restarted alone. Each request waits 15 s for a quorum, so they run together."""
     with Cluster(directory, "ab", **config) as cluster, ThreadPoolExecutor() as pool:
         cluster.start()
         cluster.settle()

@@ -12,7 +12,7 @@ const CARRIED_DIGITS: usize = DIGITS + 2;
 const FRACTION_BITS: u32 = 52;
 const EXPONENT_BIAS: i32 = 1023;
 
-/// The digits, beginning with the lowest. Each has room for the carries of two billion terms, which
+/// The digits, beginning with the lowest. Each can hold the carries of two billion terms, which
 /// are passed on only when the number is read.
 #[derive(Clone, Debug)]
 pub(super) struct FixedPoint([i64; DIGITS]);

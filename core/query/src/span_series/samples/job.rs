@@ -28,9 +28,9 @@ const MAX_WORK_POINTS: usize = 1 << 21;
 /// A query with a low limit uses this fraction of it instead.
 const WORK_FRACTION: usize = 16;
 const MAX_PAGE_SERIES: usize = 1024;
-/// The first page of a shard has room for series with samples at this interval.
+/// The first page of a shard has capacity for series with samples at this interval.
 const FIRST_INTERVAL_MS: TimeMs = 5_000;
-/// Further pages have room for the longest series so far, and for this interval at least.
+/// Further pages have capacity for the longest series so far, and for this interval at least.
 const LONGEST_INTERVAL_MS: TimeMs = 60_000;
 
 pub(super) struct Job {

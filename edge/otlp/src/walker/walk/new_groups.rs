@@ -167,7 +167,7 @@ impl Walk<'_> {
         // The generation was taken before the new groups were added, so it protects them too.
         partial.generation = Some(generation);
         for NewGroup { known, hash, .. } in new_groups {
-            // The group may get its own entry next time, when there is room.
+            // The group may get its own entry next time, when there is capacity.
             let has_overflowed = |known| cache.known.get(known).interned.overflowed;
             if has_overflowed(known)
                 || cache

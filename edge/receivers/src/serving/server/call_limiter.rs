@@ -47,7 +47,7 @@ impl CallLimiter {
 }
 
 impl ConnectionCalls {
-    /// Admits another call, if there is room for it.
+    /// Admits another call, if there is capacity for it.
     pub(super) fn admit(&self, is_export: bool) -> Option<CallPermit> {
         let take = |calls: &Arc<Semaphore>| calls.clone().try_acquire_owned().ok();
         if is_export {

@@ -5,7 +5,7 @@
 //! up. It cannot be taken back, only not be renewed.
 //!
 //! A new connection gets its fair share: half the budget divided by the number of open HTTP/2
-//! connections, and at most a quarter of what is free, so that there is room for the next one.
+//! connections, and at most a quarter of what is free, so that there is capacity for the next one.
 //! While it is in use, its window follows the current fair share. The window of an idle connection
 //! cannot shrink, so idle connections with large windows are closed while the budget is short.
 
@@ -47,7 +47,7 @@ impl FlowControlBudget {
         })
     }
 
-    /// Waits until there is room for one more connection.
+    /// Waits until there is capacity for one more connection.
     pub(crate) async fn admit(self: &Arc<Self>) -> FlowControlGrant {
         // Idle connections learn of the shortage before the new one has to wait.
         self.update_shortage(MIN_GRANT_BYTES);

@@ -10,7 +10,7 @@ fn budget(budget_bytes: usize) -> Arc<FlowControlBudget> {
 }
 
 fn new_grant(budget: &Arc<FlowControlBudget>) -> FlowControlGrant {
-    budget.admit().now_or_never().expect("the budget has room")
+    budget.admit().now_or_never().expect("the budget has capacity")
 }
 
 fn new_http2_grant(budget: &Arc<FlowControlBudget>) -> FlowControlGrant {

@@ -216,7 +216,7 @@ where
         self.h2.graceful_shutdown();
     }
 
-    /// Closes the connection to make room for a new one. If an export is in progress, its response
+    /// Evicts the connection in favour of a new one. If an export is in progress, its response
     /// is sent first. Otherwise a GOAWAY frame tells the client which calls it can safely send
     /// again.
     fn evict(&mut self) {

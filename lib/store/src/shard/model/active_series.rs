@@ -81,8 +81,8 @@ impl ActiveSeriesCache {
 
     /// Adds a series, unless that needs more memory and the cache is full.
     pub(crate) fn insert(&mut self, tenant: &Tenant, day: Day, id: u128, budget_bytes: usize) {
-        // The current day has half of the budget, so that a backfill leaves room for it. A table
-        // may double once more at the limit.
+        // The current day has half of the budget, so that a backfill leaves capacity for it. A
+        // table may double once more at the limit.
         let limit_bytes = budget_bytes / 4;
         let is_current = day == Day::of(self.now_ms);
         let bytes = if is_current { &mut self.current_bytes } else { &mut self.other_bytes };

@@ -54,8 +54,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// A number that differs between the nodes of a cluster.
     fn node_number(&self) -> u64;
 
-    /// Whether the shard's disks have room for batches. Other commands always pass, since they are
-    /// small or free space.
+    /// Whether the shard's disks have free space for batches. Other commands always pass, since
+    /// they are small or delete data.
     fn has_disk_space(&self, shard: ShardId) -> bool;
 
     /// Whether an operator has decided that all replicas discard the data of an entry, which none

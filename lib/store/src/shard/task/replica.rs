@@ -125,7 +125,7 @@ impl Replica {
 
     /// Applies the entries of the log up to `until`, or the first of them if they are large.
     /// Returns the responses to the commands of each. The shard rejects the call if `stream` is not
-    /// its log any more, or for now if it has no room.
+    /// its log any more, or for now if it has no free space.
     pub async fn apply(
         &self,
         stream: StreamId,

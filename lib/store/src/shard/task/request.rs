@@ -33,7 +33,7 @@ pub(crate) struct Proposal {
 
 pub(crate) enum ShardRequest {
     Apply(ApplyRequest),
-    /// A checkpoint is due, since the log has no room.
+    /// A checkpoint is due, since the log has no free space.
     LogIsFull,
     /// The shard fails, since entries that it has not applied cannot be read.
     LogIsDamaged(String),

@@ -30,7 +30,7 @@ const OTHER_FIELDS: usize = 512;
 enum Filling {
     /// One long value.
     Long,
-    /// As many fields as fit: each takes more room than it is counted for.
+    /// As many fields as fit: each takes more memory than it is counted for.
     Many,
 }
 

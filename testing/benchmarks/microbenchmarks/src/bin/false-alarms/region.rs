@@ -26,7 +26,7 @@ const COLD_REQUESTS: u32 = 3;
 const COLD_MS: Between = (100.0, 3000.0);
 /// The shortest and the longest time that a call adds to the latency of its callee.
 const NETWORK_MS: (f64, f64) = (0.3, 1.0);
-/// Even the smallest component has room for this rate.
+/// Even the smallest component has capacity for this rate.
 const SPARE_REQUESTS_A_SECOND: f64 = 1.0;
 /// The multiple of the daily peak beyond which autoscaling keeps the latency from rising.
 const MAX_LOAD: f64 = 3.0;
