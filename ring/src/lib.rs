@@ -1,4 +1,4 @@
-//! The consistent-hash ring that assigns shards to nodes.
+//! Consistent hashing: the ring that assigns shards to nodes.
 //!
 //! Each node has many positions on a ring of hashes, and a shard has one. The nodes that follow the
 //! shard's position hold its replicas, in distinct zones while there are enough. So a node that

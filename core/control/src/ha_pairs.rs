@@ -1,4 +1,5 @@
-//! Chooses which of several Prometheus servers that write the same series counts (decision 0066).
+//! HA deduplication: chooses which of several Prometheus servers that write the same series counts
+//! (decision 0066).
 //!
 //! The choice for each pair is a document among the states of rules, which all cores have. It names
 //! the **elected** replica, and when that was last seen. Edges ask for it, the built-in one too.

@@ -7,7 +7,7 @@
 //!                  └───────────── then removes series without data, and producers closed for more than a year
 //! ```
 //!
-//! Cutoffs only move forward, by whole days, and setting one again has no effect. So the task keeps
+//! Cutoffs only move forward, by whole days, so setting one is idempotent. The task therefore keeps
 //! no state: each round sends the cutoffs of all tenants. The shards hide and delete the expired
 //! data.
 //!

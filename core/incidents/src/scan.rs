@@ -1,4 +1,5 @@
-//! Searches the set of up to three labels whose requests account for a change. No IO.
+//! Scan statistic: searches the set of up to three labels whose requests account for a change. No
+//! IO.
 //!
 //! A **row** has the requests of one combination of labels, and counts some of them: the slow ones,
 //! or those that fail with one outcome. Each set of labels gets Kulldorff's scan statistic for the

@@ -1,4 +1,4 @@
-//! A request for a function of stored samples, with its aggregation.
+//! A request for the pushdown of a function of stored samples, with its aggregation.
 
 use tributary_model::Tenant;
 use tributary_store::Matcher;

@@ -29,8 +29,8 @@ pub trait Consumer: Send + Sync + 'static {
         Box::pin(async {})
     }
 
-    /// Checks whether there is capacity for another request of this tenant. It is called before the
-    /// body is read.
+    /// Admission control: checks whether there is capacity for another request of this tenant. It
+    /// is called before the body is read.
     fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError>;
 
     /// Whether requests should come with [`ExportRequest::gzip`].

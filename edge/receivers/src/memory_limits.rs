@@ -1,4 +1,4 @@
-//! The memory limits of an edge, and what it rejects as memory use grows.
+//! Load shedding: the memory limits of an edge, and what it rejects as memory use grows.
 //!
 //! The limits apply to the whole process. The edge gets its memory use from a function. As use
 //! grows, the edge rejects more and more, in an order that protects clients with small requests

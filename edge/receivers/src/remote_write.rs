@@ -12,8 +12,8 @@ use crate::ingest_error::IngestError;
 /// The receivers count and report the errors that it returns. It reports the series that it rejects
 /// in an accepted request itself.
 pub trait WriteConsumer: Send + Sync + 'static {
-    /// Checks whether there is capacity for another request of this tenant. It is called before the
-    /// body is read.
+    /// Admission control: checks whether there is capacity for another request of this tenant. It
+    /// is called before the body is read.
     fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
 
     /// Stores the samples of a request, and ends when they are durable.

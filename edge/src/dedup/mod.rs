@@ -1,5 +1,5 @@
-//! Recognizes repeated requests: a repeat gets the response of the first request, and is not
-//! counted again (invariant 3).
+//! Deduplication: makes requests idempotent. A repeat gets the response of the first request, and
+//! is not counted again (invariant 3).
 //!
 //! ```text
 //!   all connections                  Dedup, one lock                       sequencer

@@ -1,4 +1,4 @@
-//! The outbox: a log on disk with one stream of messages for each shard. It holds the messages that
+//! Outbox: a log on disk with one stream of messages for each shard. It holds the messages that
 //! the shards have not acknowledged or backed up yet.
 //!
 //! ```text

@@ -1,5 +1,5 @@
-//! A pool of walkers, which decode and count requests. It grows to the number of requests that are
-//! decoded at once, and drops the idle walkers whose caches have become useless.
+//! Object pool: the walkers, which decode and count requests. It grows to the number of requests
+//! that are decoded at once, and drops the idle walkers whose caches have become useless.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The edge's journal: its records, the state that follows from them, and its replay and trimming.
+//! Write-ahead log (WAL): the edge's journal, with its records, the state that follows from them,
+//! and its replay and trimming.
 
 pub(crate) mod journal_state;
 pub(crate) mod journal_trimmer;

@@ -18,7 +18,7 @@ use crate::remote_write::SeriesChecks;
 const BUCKET_BYTES: u64 = 16;
 
 impl EdgeHandle {
-    /// The samples are written first, since writing them again does no harm. Once the deltas are
+    /// The samples are written first, since writing them is idempotent. Once the deltas are
     /// durable, a retry is recognised.
     pub(crate) fn prepare_metrics(
         &self,

@@ -1,5 +1,5 @@
-//! The task that owns the journal. It alone writes records, and changes the state that is derived
-//! from them.
+//! Group commit: the sequencer is the task that owns the journal. It alone writes records, and
+//! changes the state that is derived from them.
 //!
 //! All waiting requests are appended together and synced once. Only then are they merged into the
 //! open windows and acknowledged. A flush is a journal record too, and its position in the journal

@@ -1,4 +1,5 @@
-//! Decides whether a request waits for others, so that they share a sync of the journal.
+//! Group commit delay: decides whether a request waits for others, so that they share a sync of the
+//! journal.
 //!
 //! A sync and the threads that it wakes cost more CPU than counting 512 spans does. At a steady
 //! pace, requests arrive one by one, and each would pay for a sync of its own. But clients that

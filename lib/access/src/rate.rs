@@ -1,4 +1,4 @@
-//! Measures a rate and limits it.
+//! Leaky bucket: measures a rate and limits it.
 
 use std::time::Duration;
 

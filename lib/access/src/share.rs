@@ -1,4 +1,4 @@
-//! Keeps one tenant from filling what all tenants share.
+//! Dynamic threshold: keeps one tenant from filling what all tenants share.
 
 use std::collections::VecDeque;
 

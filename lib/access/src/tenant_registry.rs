@@ -1,5 +1,4 @@
-//! The tenants and API keys of a cluster, and the changes to them. Each change is safe to apply
-//! twice.
+//! The tenants and API keys of a cluster, and the changes to them. Each change is idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

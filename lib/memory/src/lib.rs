@@ -49,7 +49,8 @@ struct ThreadCount {
     pending: Cell<i64>,
     /// Whether the thread is polling a query.
     is_in_query: Cell<bool>,
-    /// Bytes that were added to `ALLOCATED_BY_QUERIES`, and not yet to the query that is being polled.
+    /// Bytes that were added to `ALLOCATED_BY_QUERIES`, and not yet to the query that is being
+    /// polled.
     query_bytes: Cell<i64>,
     /// Bytes by which the count has fallen since the thread last gave up its pages.
     freed: Cell<i64>,

@@ -1,4 +1,4 @@
-//! The commands that change the cluster metadata. Each is safe to apply twice.
+//! The commands that change the cluster metadata. Each is idempotent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

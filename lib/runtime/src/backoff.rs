@@ -1,4 +1,4 @@
-//! The delay between the attempts of an operation that keeps failing.
+//! Exponential backoff: the delay between the attempts of an operation that keeps failing.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Finds the template of a span name, in a time that does not grow with the number of templates.
+//! Trie: finds the template of a span name, in a time that does not grow with the number of
+//! templates.
 
 use std::collections::BTreeSet;
 

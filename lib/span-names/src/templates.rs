@@ -46,7 +46,7 @@ impl ServiceTemplates {
     /// The maximum number of a service's learned templates.
     pub const MAX_LEARNED: usize = 2_000;
 
-    /// Returns whether anything has changed. It is safe to apply changes twice.
+    /// Returns whether anything has changed. Applying changes is idempotent.
     pub fn apply(&mut self, changes: TemplateChanges) -> bool {
         let removed = changes.removed.into_iter().map(|text| (text, None));
         let put = changes.put.into_iter().map(|(text, template)| (text, Some(template)));

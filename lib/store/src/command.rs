@@ -47,8 +47,8 @@ pub(crate) struct TimestampedCommand {
     pub(crate) received_ms: i64,
 }
 
-/// Sets the times before which a tenant's data has expired. Cutoffs only move forward, so a
-/// repeated or late command changes nothing.
+/// Sets the times before which a tenant's data has expired. Cutoffs only move forward, so the
+/// command is idempotent, and a late one changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetRetention {
     pub tenant: String,

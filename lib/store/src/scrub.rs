@@ -1,5 +1,5 @@
-//! The scrubber reads all rows of one shard after the other, so that damage is found while a
-//! replica or a backup can still replace the data.
+//! Scrubbing: the scrubber reads all rows of one shard after the other, so that damage is found
+//! while a replica or a backup can still replace the data.
 //!
 //! ```text
 //! a round: shard 0 ▸ page ▸ pause ▸ page ▸ pause … ▸ shard 1 ▸ …

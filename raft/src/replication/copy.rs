@@ -1,5 +1,5 @@
-//! The one way to get a replica, whether the core is new, was down for a long time, or has damaged
-//! data.
+//! Snapshot transfer: the one way to get a replica, whether the core is new, was down for a long
+//! time, or has damaged data.
 //!
 //! ```text
 //! leader ── Heartbeat or CatchUp ──▶ core: stops openraft, if it runs

@@ -1,5 +1,5 @@
-//! The heartbeats between two cores. One request stands for all Raft groups, so an idle shard costs
-//! no messages.
+//! Coalesced heartbeats: one request between two cores stands for all Raft groups, so an idle shard
+//! costs no messages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Brings an entry to the leader of its Raft group. Heartbeats tell every core which core that is.
 //!
-//! An entry whose response was lost is proposed again, so every command must be safe to apply
-//! twice.
+//! An entry whose response was lost is proposed again, so every command must be idempotent.
 
 use std::time::Duration;
 

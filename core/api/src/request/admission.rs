@@ -1,4 +1,4 @@
-//! The one way by which a request reaches the parser, the index or the store.
+//! Admission control: the one way by which a request reaches the parser, the index or the store.
 //!
 //! ```text
 //! request ─▶ queue slot ─▶ form ─▶ running slot ─▶ handler, on the workers ─▶ response, sent within a deadline

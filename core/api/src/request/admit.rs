@@ -1,4 +1,4 @@
-//! The middleware that takes a request through admission, and runs it on the workers.
+//! The middleware that takes a request through admission control, and runs it on the workers.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! A response body that is written in pieces, each when the client has read the one before.
+//! Backpressure: a response body that is written in pieces, each when the client has read the one
+//! before.
 
 use std::convert::Infallible;
 use std::iter::{once, repeat_with};

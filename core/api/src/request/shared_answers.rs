@@ -1,5 +1,5 @@
-//! Lets the viewers of a tenant share responses, so that many open browser tabs cost little more
-//! than one.
+//! Response cache with request coalescing: lets the viewers of a tenant share responses, so that
+//! many open browser tabs cost little more than one.
 //!
 //! A GET request with the header `Cache-Control: max-age=N` gets the response that an equal one got
 //! within N seconds, or waits for the one that is being computed. Other requests are never served

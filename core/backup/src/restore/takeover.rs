@@ -1,4 +1,5 @@
-//! Keeps a restored cluster apart from the old one, and from other restores of the same backup.
+//! Fencing: keeps a restored cluster apart from the old one, and from other restores of the same
+//! backup.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Finds the step at which a change has most likely begun, and tests the change from there. No IO.
+//! Change-point detection: finds the step at which a change has most likely begun, and tests the
+//! change from there. No IO.
 
 use crate::change::{Change, ChangeKind, STEP_MS};
 use crate::statistics::Share;

@@ -1,4 +1,4 @@
-//! The results of aggregations that the source computed.
+//! The results of aggregations that the source computed (pushdown).
 
 use tributary_model::{Labels, METRIC_NAME};
 

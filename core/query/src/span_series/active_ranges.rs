@@ -1,4 +1,4 @@
-//! The stretches of time in which the series of a group have samples.
+//! Active ranges: the ranges of time in which the series of a group have samples.
 //!
 //! A window with spans gives them a sample at each boundary from its start until the idle time
 //! after its end. A deleted range has only the samples of windows that were added to it after the
@@ -96,7 +96,7 @@ impl ActiveRanges {
         }
     }
 
-    /// Replaces `found` by the group's stretches. They are in any order, and may overlap.
+    /// Replaces `found` by the group's active ranges. They are in any order, and may overlap.
     pub(super) fn find(&self, found: &mut Vec<ActiveRange>) {
         found.clear();
         let Some(newest) = self.runs.iter().map(|run| run.last_end).max() else { return };

@@ -1,5 +1,5 @@
-//! The role of the evaluator. Everything that it changes carries its epoch, and is rejected once
-//! another core has a higher one.
+//! Fencing token: everything that the evaluator changes carries the epoch of its role, and is
+//! rejected once another core has a higher one.
 
 use std::sync::Arc;
 use std::time::Duration;

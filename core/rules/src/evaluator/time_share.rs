@@ -1,4 +1,4 @@
-//! Limits work that can wait to a share of the time.
+//! Token bucket: limits work that can wait to a share of the time.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Shares the concurrency and the memory of one destination among the tenants.
+//! Start-time fair queueing: shares the concurrency and the memory of one destination among the
+//! tenants.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

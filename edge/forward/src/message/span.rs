@@ -68,8 +68,8 @@ impl<'a> Span<'a> {
     }
 }
 
-/// Calls `visit` for each span of a request, with what `read_resource` has returned for its resource.
-/// It skips the spans that cannot be read, which the edge has rejected.
+/// Calls `visit` for each span of a request, with what `read_resource` has returned for its
+/// resource. It skips the spans that cannot be read, which the edge has rejected.
 pub(crate) fn each_span<R>(
     request: &[u8],
     read_resource: impl Fn(&[u8]) -> R,

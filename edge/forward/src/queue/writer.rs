@@ -123,7 +123,7 @@ impl Writer {
         }
     }
 
-    /// Appends the requests that wait, with one sync.
+    /// Group commit: appends the requests that wait, with one sync.
     async fn write(&mut self, first: Append) {
         let queues = self.writers.queues.clone();
         let queue = match self.open().await {

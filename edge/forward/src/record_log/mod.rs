@@ -17,7 +17,7 @@ pub(crate) use reader::RecordReader;
 use tail::Tail;
 pub(crate) use tail::TailMemory;
 
-/// Waiting requests share one sync up to this size.
+/// The size of the waiting requests that one group commit takes, in bytes.
 pub(crate) const APPEND_BYTES: usize = 4 << 20;
 /// The largest size of segments. Disk space is freed by whole segments.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = 8 << 20;

@@ -174,7 +174,7 @@ impl TenantSampler {
         Ok(self.environment.options.files.replace(&self.path("progress"), text).await?)
     }
 
-    /// Never returns. All records that wait share one sync.
+    /// Never returns. All records that wait share one sync (group commit).
     pub(super) async fn write(&self, mut appends: mpsc::UnboundedReceiver<Append>) {
         while let Some(first) = appends.recv().await {
             let mut bytes = record_bytes(&first.encoded);

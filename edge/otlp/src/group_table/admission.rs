@@ -1,5 +1,5 @@
-//! Decides whether a new group gets an entry of its own, loses a label, or counts in an overflow
-//! group (decision 0091).
+//! Cardinality limiting: decides whether a new group gets an entry of its own, loses a label, or
+//! counts in an overflow group (decision 0091).
 //!
 //! A service may have as many groups as its tenant has free capacity for, so there is always
 //! capacity for another service. Each of its labels may have a limited number of values. Beyond

@@ -52,8 +52,8 @@ impl NativeHistogram {
     }
 }
 
-/// The upper bound of the bucket that has this index in [`NativeHistogram::from_grid`]. The index has
-/// to be from -159 to 136.
+/// The upper bound of the bucket that has this index in [`NativeHistogram::from_grid`]. The index
+/// has to be from -159 to 136.
 pub(crate) fn bound_ns(index: i32) -> u64 {
     GRID_NS[(index - FIRST_POWER * BUCKETS_PER_DOUBLING as i32) as usize]
 }

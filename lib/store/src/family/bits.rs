@@ -1,4 +1,4 @@
-//! Integers packed in a fixed number of bits each, the lowest bits first.
+//! Bit packing: integers with a fixed number of bits each, the lowest bits first.
 
 pub(super) fn bytes(values: usize, width: u32) -> usize {
     (values * width as usize).div_ceil(8)

@@ -1,4 +1,4 @@
-//! The inverted index of a shard: finds the groups or stored series of a day by their labels.
+//! Inverted index: finds a shard's groups or stored series of a day by their labels.
 //!
 //! In this module, "series" stands for either kind. A **part** indexes the series to which one
 //! checkpoint added data, or is the result of merging parts. It is stored as a [run](crate::run),

@@ -1,4 +1,5 @@
-//! Runs: the form in which a shard stores deltas, samples, exemplars and its index (decision 0080).
+//! Log-structured merge (LSM) storage: runs are the form in which a shard stores deltas, samples,
+//! exemplars and its index (decision 0080).
 //!
 //! A **run** has one [`Content`] of one tenant in one **period** of time, such as the samples of
 //! eight hours. It never changes. A checkpoint adds runs, and compaction replaces several by one.

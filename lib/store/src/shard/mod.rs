@@ -1,5 +1,5 @@
-//! One shard: a deterministic state machine. Its log replicates the commands, and its column
-//! families hold the result.
+//! Replicated state machine: one shard, which is deterministic. Its log replicates the commands,
+//! and its column families hold the result.
 //!
 //! ```text
 //! commands ─▶ proposer ─▶ Consensus: append to the log, sync, commit

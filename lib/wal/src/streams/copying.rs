@@ -1,4 +1,4 @@
-//! Decides which records are copied forward, and when.
+//! Log cleaning: decides which records are copied forward, and when.
 //!
 //! Only the oldest segment that has live records is copied, because only the oldest segment can be
 //! removed. It is copied in any of these cases:

@@ -1,5 +1,5 @@
-//! Many streams in one log. Each stream has contiguous indexes of its own, and all of them share
-//! each sync.
+//! Shared write-ahead log (WAL): many streams in one log. Each stream has contiguous indexes of its
+//! own, and all of them share each sync (group commit).
 //!
 //! The shards keep their logs here. [`Streams`] writes the log, and has no tasks: it turns a batch
 //! of operations on any streams into one append to the [`SegmentLog`], and so one sync.

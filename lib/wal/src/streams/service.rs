@@ -1,4 +1,5 @@
-//! The task that owns the log. It writes all waiting operations as one batch with one sync.
+//! Group commit: the task that owns the log writes all waiting operations as one batch with one
+//! sync.
 
 use std::sync::Arc;
 use std::time::Duration;

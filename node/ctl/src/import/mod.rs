@@ -1,7 +1,7 @@
 //! `tributary ctl import`: copies the samples of another server (decision 0066).
 //!
 //! It takes one metric after the other, each in slices of time, and notes each finished slice in a
-//! file. Writing a sample again changes nothing, so a slice can be repeated.
+//! file. Writing a sample is idempotent, so a slice can be repeated.
 
 mod progress;
 mod server;

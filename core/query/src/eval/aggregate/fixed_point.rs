@@ -1,4 +1,4 @@
-//! A fixed-point number that is wide enough for any sum of floats (a Kulisch accumulator).
+//! Kulisch accumulator: a fixed-point number that is wide enough for any sum of floats.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 

@@ -1,4 +1,4 @@
-//! Reads the shards that this node cannot read itself through other nodes.
+//! Scatter-gather: reads the shards that this node cannot read itself through other nodes.
 //!
 //! ```text
 //! 1. Open:  which data is complete, for all shards       ─▶ one completeness time for the answer

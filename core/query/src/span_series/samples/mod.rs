@@ -1,5 +1,5 @@
-//! Computes functions and aggregations of stored samples on the cores that have their shards
-//! (decision 0081).
+//! Pushdown: computes functions and aggregations of stored samples on the cores that have their
+//! shards (decision 0081).
 //!
 //! ```text
 //! each shard: series ─▶ pages of samples ─Evaluation─▶ a row for each series ─▶ Outputs ─▶ series

@@ -56,7 +56,7 @@ pub(super) struct Adder<'a> {
     /// The steps of the last window.
     steps: Range<usize>,
     active_ranges: ActiveRanges,
-    /// The memory for the stretches of a group.
+    /// The memory for the active ranges of a group.
     found: Vec<ActiveRange>,
     /// The memory for the steps at which a group has a value.
     found_steps: Vec<Range<usize>>,

@@ -1,5 +1,6 @@
-//! Computes `rate`, `increase`, the values of counters, and aggregations of them, for all data that
-//! is stored as deltas. It makes no series for the groups that it reads (decision 0074).
+//! Aggregation pushdown: computes `rate`, `increase`, the values of counters, and aggregations of
+//! them, for all data that is stored as deltas. It makes no series for the groups that it reads
+//! (decision 0074).
 //!
 //! ```text
 //! selector ─▶ parts ─planner─▶ aggregates or label sets ─▶ members of each output ─▶ units

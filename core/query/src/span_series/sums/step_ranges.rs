@@ -67,7 +67,7 @@ impl StepRanges {
         !self.function.is_latest() && end <= self.firsts[0]
     }
 
-    /// Adds the steps whose ranges have samples of a stretch to `found`.
+    /// Adds the steps whose ranges have samples of an active range to `found`.
     pub(super) fn add_steps_with(&self, active: ActiveRange, found: &mut Vec<Range<usize>>) {
         let start = self.lasts.partition_point(|last| *last < active.first);
         let end = self.firsts.partition_point(|first| *first < active.last);

@@ -1,4 +1,4 @@
-//! Keeps only those outputs that `topk` or `bottomk` takes at some step.
+//! Top-k pushdown: keeps only those outputs that `topk` or `bottomk` takes at some step.
 //!
 //! The top ten of 66,000 operations over 720 steps then need the memory of a few dozen series, and
 //! not that of 47 million points.
@@ -16,7 +16,7 @@ use crate::source::TopK;
 
 pub(super) struct TopKCandidates {
     top_k: TopK,
-    /// The leading outputs of each step so far. The last of them is on top. An output is freed when
+    /// The top k outputs of each step so far. The last of them is on top. An output is freed when
     /// no step has it any more.
     steps: Vec<BinaryHeap<Place>>,
 }

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A sender drops a request that gets a status of 400 to 499, except perhaps 429, and repeats it
-//! after other errors. A repeated sample changes nothing, so a request may be cancelled midway.
+//! after other errors. Writing a sample is idempotent, so a request may be cancelled midway.
 
 use std::fmt::Display;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The entries of a shard's log. Its replicas apply the same entries in the same order.
 //!
-//! An entry has the commands that waited when it was proposed, so that they share one sync. A
-//! delete is alone in its entry: the data that it hides is distinguished from later data by the
-//! number of the entry.
+//! An entry has the commands that waited when it was proposed, so that they share one sync (group
+//! commit). A delete is alone in its entry: the data that it hides is distinguished from later data
+//! by the number of the entry.
 
 use bytes::Bytes;
 use tributary_model::codec::{DecodeError, Reader, Writer};

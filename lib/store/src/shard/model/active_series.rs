@@ -1,7 +1,7 @@
 //! A cache of the groups and series that are in the index of each day.
 //!
-//! One that is not in the cache is indexed again, which changes nothing if it was before. So
-//! applying a command needs no lookup in the database.
+//! One that is not in the cache is indexed again, which is idempotent. So applying a command needs
+//! no lookup in the database.
 //!
 //! Entries leave only by age, with their whole day. If the cache is full, further series are not
 //! added, and those in it stay. So no workload can make it forget series that it is about to need.

@@ -1,4 +1,5 @@
-//! A shard's state of its producers, and the rules for acknowledging their messages.
+//! Idempotent producers: a shard's state of its producers, and the rules for acknowledging their
+//! messages.
 //!
 //! A batch is applied if its number is the next one of its producer. A batch that was applied
 //! before is recognised by its digest. The shard is complete up to the lowest watermark of all live

@@ -1,5 +1,5 @@
-//! A consistent view of a shard. Entries that are applied later, checkpoints and compaction do not
-//! change it.
+//! Snapshot isolation: a consistent view of a shard. Entries that are applied later, checkpoints
+//! and compaction do not change it.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -1,5 +1,5 @@
 //! Access to a shard from other tasks: a request queue, limited by the bytes of the commands in it,
-//! and the current view. If the queue is full, callers wait.
+//! and the current view. If the queue is full, callers wait (backpressure).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Brings a shard's commands into its log: those that wait go together as one entry, which shares
-//! one sync.
+//! Group commit: brings a shard's commands into its log. Those that wait go together as one entry,
+//! which shares one sync.
 //!
 //! One entry is proposed after the other. So nothing is applied between the search for the data of
 //! a delete and the delete itself.

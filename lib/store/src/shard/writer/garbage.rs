@@ -1,4 +1,4 @@
-//! Deletes the rows that belong to no run any more, and frees their disk space.
+//! Garbage collection: deletes the rows that belong to no run any more, and frees their disk space.
 //!
 //! RocksDB deletes a range with a tombstone, and merges all files that the tombstone's file
 //! overlaps. In the archive, each tombstone therefore gets a file of its own. Until then, a row in

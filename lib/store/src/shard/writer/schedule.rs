@@ -1,4 +1,5 @@
-//! Decides which compaction is due, from the catalogue and the tenants' retention cutoffs.
+//! Tiered compaction: decides which compaction is due, from the catalogue and the tenants'
+//! retention cutoffs.
 //!
 //! While a period is open, each checkpoint adds a run to it, and runs of the same level are merged.
 //! Some time after its end, they become one final run. Late data adds small runs beside that, which

@@ -1,4 +1,4 @@
-//! The head: the data that was applied since the last checkpoint, in memory.
+//! Memtable: the head is the data that was applied since the last checkpoint, in memory.
 //!
 //! It is a list of immutable batches, so a query keeps its own version of the list. Each batch
 //! knows up to which entry it reaches, so the batches that a checkpoint has written can be told
