@@ -21,7 +21,7 @@ FORM = {"content-type": "application/x-www-form-urlencoded"}
 def for_aws(region, access):
     """Returns the id of the key, the key, and the session's token."""
     if "role_arn" not in access:
-        return aws_machine_credentials()
+        return aws_credentials()
     region = region if "audience" in access else ask_aws_metadata("placement/region")
     url, headers = f"https://sts.{region}.amazonaws.com/", FORM
     form = {"Version": "2011-06-15", "RoleArn": access["role_arn"], "RoleSessionName": "tributary"}
@@ -30,7 +30,7 @@ def for_aws(region, access):
         body = urllib.parse.urlencode(form).encode()
     else:
         body = urllib.parse.urlencode(form | {"Action": "AssumeRole"}).encode()
-        headers = sign(aws_machine_credentials(), region, "sts", "POST", url, headers, body)
+        headers = sign(aws_credentials(), region, "sts", "POST", url, headers, body)
     answer = ElementTree.fromstring(request("POST", url, headers, body))
     return tuple(answer.findtext(f".//{{*}}{name}") for name in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
 
@@ -41,7 +41,7 @@ def for_google(access):
         return json.loads(ask_google_metadata("token"))["access_token"]
     region = ask_aws_metadata("placement/region")
     url = f"https://sts.{region}.amazonaws.com/?Action=GetCallerIdentity&Version=2011-06-15"
-    headers = sign(aws_machine_credentials(), region, "sts", "POST", url, {"x-goog-cloud-target-resource": access["audience"]})
+    headers = sign(aws_credentials(), region, "sts", "POST", url, {"x-goog-cloud-target-resource": access["audience"]})
     proof = {"url": url, "method": "POST", "headers": [{"key": key, "value": headers[key]} for key in sorted(headers)]}
     form = {
         "grant_type": "urn:ietf:params:oauth:grant-type:token-exchange",
@@ -82,7 +82,7 @@ def sign(credentials, region, service, method, url, headers, body=b""):
     return headers
 
 
-def aws_machine_credentials():
+def aws_credentials():
     roles = "iam/security-credentials/"
     found = json.loads(ask_aws_metadata(roles + ask_aws_metadata(roles)))
     return found["AccessKeyId"], found["SecretAccessKey"], found["Token"]
