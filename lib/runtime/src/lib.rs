@@ -4,9 +4,11 @@
 //!   ends with an [`Outcome`], which says whether to retry it.
 //! - Tasks: a [`TaskGroup`] starts and supervises them, [`Shutdown`] tells them to stop, and
 //!   [`off_runtime()`] keeps a long computation from stalling the others.
+//! - Limits: a [`Budget`] of bytes or slots makes work wait, or refuses it.
 //! - The node's own metrics: [`metrics!`] declares a [`Counter`], a [`Gauge`] or a [`Histogram`].
 
 mod backoff;
+mod budget;
 mod clock;
 mod histogram;
 mod metric;
@@ -19,6 +21,7 @@ mod task;
 pub mod testing;
 
 pub use backoff::Backoff;
+pub use budget::{Budget, BudgetMetrics, NamedBudget, Permit, Share, fits_share};
 pub use clock::{Clock, DAY_MS, SystemClock};
 pub use histogram::Histogram;
 pub use metric::{Counter, Distribution, Gauge, Instrument, Metric, MetricSample, MetricValue};
@@ -29,4 +32,4 @@ pub use shutdown::Shutdown;
 pub use task::{Task, TaskFailure, TaskGroup, catch_failure};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[MetricSpec]] = &[task::TaskMetrics::SPECS];
+pub const METRICS: &[&[MetricSpec]] = &[budget::SPECS, task::TaskMetrics::SPECS];
