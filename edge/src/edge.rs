@@ -8,11 +8,11 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tributary_disk::Files;
 use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, EdgeId, ProducerId, ShardId, Shards};
-use tributary_runtime::{Clock, Shutdown, Task, TaskGroup};
+use tributary_runtime::{Budget, Clock, Shutdown, Task, TaskGroup};
 use tributary_wal::SegmentLog;
 use tributary_wal::streams::StreamsService;
 
@@ -95,7 +95,6 @@ impl Edge {
         let edge = edge_id::load_or_create(&*files, &options.dir, identity.edge).await?;
         let producer = ProducerId { edge, boot: identity.boot };
         let config = Arc::new(options.config.clone());
-        let queue_bytes = options.queue_bytes;
         let memory_limits = options.memory_limits.clone();
         let journal_limit_bytes = options.journal_limit_bytes;
         let (commands_in, commands) = mpsc::unbounded_channel();
@@ -130,12 +129,11 @@ impl Edge {
             config,
             clock,
             running: RunningTime::resume_from(dedup.latest()),
+            queue_bytes: Budget::with_metrics(options.queue_bytes, metrics.queue.clone()),
             metrics,
             dedup,
             commands: commands_in,
             totals: TotalsHandle { requests: totals_requests_in },
-            queue_permits: Arc::new(Semaphore::new(queue_bytes)),
-            queue_bytes,
             journal_limit_bytes,
             memory_limits,
             pods: options.pods,

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tributary_otlp::Walked;
 use tributary_proto::ShardId;
 use tributary_receivers::{IngestError, ReceiverMetrics};
-use tributary_runtime::{Histogram, Metric, metric_specs, metrics};
+use tributary_runtime::{BudgetMetrics, Histogram, Metric, NamedBudget, metric_specs, metrics};
 use tributary_wal::Damage;
 
 use crate::dedup::FingerprintSample;
@@ -159,6 +159,8 @@ metrics! {
         pub sampled_requests: FingerprintSample,
         pub(crate) unacked_since: UnackedSince,
         pub(crate) ack_seconds: AckSeconds,
+        pub(crate) queue: Arc<BudgetMetrics>,
+        pub(crate) write_decoding: Arc<BudgetMetrics>,
     }
 }
 
@@ -291,7 +293,15 @@ impl EdgeMetrics {
     pub fn collect(&self) -> Vec<Metric> {
         let mut metrics = self.read(&[]);
         metrics.push(ACK_SECONDS.read(&[], &self.ack_seconds.0));
-        metrics.extend(self.receivers.read(&[]));
+        metrics.extend(self.receivers.collect());
         metrics
+    }
+
+    /// The budgets of the edge and of its receivers.
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        let mut budgets = self.receivers.budgets();
+        budgets.push(("journal_queue_bytes", self.queue.clone()));
+        budgets.push(("remote_write_decoding", self.write_decoding.clone()));
+        budgets
     }
 }

@@ -14,7 +14,7 @@ use tributary_query::source::SeriesSource;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
-use tributary_runtime::Clock;
+use tributary_runtime::{Clock, NamedBudget};
 use tributary_store::ScrubHandle;
 
 use crate::metrics::ApiMetrics;
@@ -80,6 +80,12 @@ impl Api {
 
     pub fn metrics(&self) -> &Arc<ApiMetrics> {
         &self.0.metrics
+    }
+
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        let mut budgets = self.0.admission.budgets();
+        budgets.push(self.engine().options().large_queries.named("large_queries"));
+        budgets
     }
 
     pub(crate) fn options(&self) -> &Options {

@@ -12,7 +12,7 @@ use oauth2::{
     AuthorizationCode, CsrfToken, PkceCodeChallenge, Scope, StandardDeviceAuthorizationResponse,
     TokenResponse,
 };
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tracing::info;
 use tributary_access::{Cipher, Denied, Principal, key_in, new_secret};
 use tributary_http::Authenticator;
@@ -20,6 +20,7 @@ use tributary_http_client::SettingsError;
 use tributary_identity::NodeIdentity;
 use tributary_metadata::MetadataCommand;
 use tributary_raft::{AuditScope, Cluster};
+use tributary_runtime::{Budget, NamedBudget, Permit};
 
 use crate::cookies::Cookies;
 use crate::error::{Result, SignInError};
@@ -40,8 +41,8 @@ pub struct SignIn {
     pub(crate) cluster: Cluster,
     identity: Arc<NodeIdentity>,
     provider: Arc<Provider>,
-    sign_ins: Semaphore,
-    refreshes: Semaphore,
+    sign_ins: Budget,
+    refreshes: Budget,
     /// Whether this core has had the latest cluster metadata since its start.
     has_caught_up: AtomicBool,
 }
@@ -103,9 +104,13 @@ impl SignIn {
         identity: Arc<NodeIdentity>,
     ) -> std::result::Result<Self, SettingsError> {
         let provider = Arc::new(Provider::new(options.clone())?);
-        let [sign_ins, refreshes] = [SLOTS; 2].map(Semaphore::new);
+        let [sign_ins, refreshes] = [SLOTS; 2].map(Budget::new);
         let has_caught_up = AtomicBool::new(false);
         Ok(SignIn { options, cluster, identity, provider, sign_ins, refreshes, has_caught_up })
+    }
+
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        vec![self.sign_ins.named("sign_ins"), self.refreshes.named("session_refreshes")]
     }
 
     /// Returns the provider's URL to which the browser goes.
@@ -303,8 +308,8 @@ impl SignIn {
     }
 }
 
-fn slot(slots: &Semaphore) -> Result<SemaphorePermit<'_>> {
+fn slot(slots: &Budget) -> Result<Permit> {
     slots
-        .try_acquire()
-        .map_err(|_| SignInError::unavailable("too many requests wait for the provider"))
+        .try_acquire(1)
+        .ok_or_else(|| SignInError::unavailable("too many requests wait for the provider"))
 }

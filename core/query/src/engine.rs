@@ -10,8 +10,8 @@ use futures::future::BoxFuture;
 use promql_parser::parser::value::ValueType;
 use tokio::sync::Mutex;
 use tracing::debug_span;
-use tributary_access::{Share, Slot};
 use tributary_model::{Labels, Tenant};
+use tributary_runtime::{Permit, Share};
 use tributary_store::Matcher;
 
 use crate::annotations::Annotations;
@@ -166,7 +166,7 @@ struct Work<'a> {
     params: &'a Params,
     meter: Meter,
     /// Set once the query is large.
-    slot: Mutex<Option<Slot>>,
+    slot: Mutex<Option<Permit<Tenant>>>,
 }
 
 /// The memory that a step of a subquery takes, beside that of its values, as a number of samples.
@@ -249,7 +249,7 @@ impl<'a> Work<'a> {
             Some(held) => held.pass().await,
             None => {
                 self.options.on_large.call();
-                self.options.large_queries.acquire(self.tenant, Share::All).await
+                self.options.large_queries.acquire_for(self.tenant, Share::All, 1).await
             }
         });
     }

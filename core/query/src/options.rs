@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use tributary_access::FairSlots;
+use tributary_model::Tenant;
+use tributary_runtime::Budget;
 
 use crate::memory::MemoryCheck;
 
@@ -32,7 +33,7 @@ pub struct Options {
     pub parallel_selections: usize,
     /// One slot for each large query that is evaluated at the same time. A query passes it on after
     /// each portion of its work. If there are several processors, one is left for small queries.
-    pub large_queries: FairSlots,
+    pub large_queries: Budget<Tenant>,
     /// Called once it turns out that a query is large, before it waits for its slot.
     pub on_large: OnLarge,
 }
@@ -74,7 +75,7 @@ impl Options {
             memory: MemoryCheck::default(),
             timeout: Duration::from_secs(2 * 60),
             parallel_selections: 8,
-            large_queries: FairSlots::new(threads.saturating_sub(1).max(1)),
+            large_queries: Budget::new(threads.saturating_sub(1).max(1)),
             on_large: OnLarge::default(),
         }
     }

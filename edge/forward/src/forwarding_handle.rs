@@ -7,10 +7,10 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tributary_model::{Signal, Tenant};
 use tributary_receivers::IngestError;
-use tributary_runtime::Metric;
+use tributary_runtime::{Metric, NamedBudget};
 
 use crate::addressed_entry::{AddressedEntry, Recipients};
-use crate::delivery::{MessageMemory, Scheduler, Schedulers};
+use crate::delivery::{MessageMemory, Scheduler, Schedulers, Workspace};
 use crate::destination::Destination;
 use crate::entry::{Audience, Entry};
 use crate::queue::{QueueSet, Writers};
@@ -21,6 +21,7 @@ pub struct ForwardingHandle {
     writers: Arc<Writers>,
     pub(crate) schedulers: watch::Sender<Schedulers>,
     message_memory: Arc<MessageMemory>,
+    pub(crate) workspace: Arc<Workspace>,
 }
 
 impl ForwardingHandle {
@@ -31,6 +32,7 @@ impl ForwardingHandle {
             writers,
             schedulers: watch::Sender::default(),
             message_memory: Arc::default(),
+            workspace: Arc::default(),
         }
     }
 
@@ -70,6 +72,16 @@ impl ForwardingHandle {
             metrics.extend(self.queues.collect());
         }
         metrics
+    }
+
+    /// Returns the forwarder's budgets, while it has a destination.
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        if !self.has_destinations() {
+            return Vec::new();
+        }
+        let mut budgets = self.workspace.budgets().to_vec();
+        budgets.push(self.writers.slots.named("forward_writes"));
+        budgets
     }
 
     pub(crate) fn has_destinations(&self) -> bool {

@@ -84,7 +84,7 @@ impl ForwardingService {
                 stored,
                 store_warnings: Throttle::default(),
                 schedulers: handle.schedulers.clone(),
-                workspace: Arc::default(),
+                workspace: handle.workspace.clone(),
                 new_writers,
                 new_cursors,
                 tasks: TaskGroup::default(),

@@ -6,14 +6,12 @@
 
 use std::num::NonZero;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread::available_parallelism;
 
 use bytes::Bytes;
 use thiserror::Error;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tributary_access::fits_share;
+use tributary_model::Tenant;
+use tributary_runtime::{Budget, Permit, Share};
 
 use crate::memory_limits::{LARGE_BYTES, MemoryLimits};
 use crate::metrics::ReceiverMetrics;
@@ -23,9 +21,8 @@ const RESERVED_FRACTION: usize = 8;
 
 #[derive(Clone, Debug)]
 pub struct BodyBudget {
-    free: Arc<Semaphore>,
-    pub(crate) processing: Arc<Semaphore>,
-    metrics: Arc<ReceiverMetrics>,
+    memory: Budget<Option<Tenant>>,
+    pub(crate) processing: Budget,
     memory_limits: MemoryLimits,
     /// The bytes that large bodies must leave free for small ones.
     reserve_bytes: usize,
@@ -33,8 +30,8 @@ pub struct BodyBudget {
     request_bytes: usize,
     /// The most bytes that one large body can ever get.
     pub(crate) max_body_bytes: usize,
-    /// The bytes that all bodies of this tenant hold, if it has to leave capacity for others.
-    share: Option<Arc<AtomicUsize>>,
+    /// The tenant of the bodies, if it has to leave capacity for others.
+    tenant: Option<Tenant>,
 }
 
 /// The budget has no capacity for more bytes at the moment.
@@ -56,100 +53,76 @@ impl BodyBudget {
         metrics: Arc<ReceiverMetrics>,
         memory_limits: MemoryLimits,
     ) -> Self {
-        let free = Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
+        let memory = Budget::with_metrics(bytes, metrics.bodies.clone());
         // The largest allowed request has to fit into the budget.
         let reserve_bytes = (bytes / RESERVED_FRACTION).min(bytes.saturating_sub(request_bytes));
         let threads = available_parallelism().map_or(1, NonZero::get);
-        let processing = Arc::new(Semaphore::new(threads.div_ceil(2)));
+        let processing = Budget::with_metrics(threads.div_ceil(2), metrics.large_bodies.clone());
         BodyBudget {
-            free,
+            memory,
             processing,
-            metrics,
             memory_limits,
             reserve_bytes,
             request_bytes,
             max_body_bytes: bytes - reserve_bytes,
-            share: None,
+            tenant: None,
         }
     }
 
     /// The size limit of a copy of a body that holds `held_bytes`. A larger one would be too large
     /// as a request, or would never fit.
     pub fn largest_beside(&self, held_bytes: usize) -> usize {
-        let usable_bytes = self.max_body_bytes / if self.share.is_some() { 2 } else { 1 };
+        let usable_bytes = self.max_body_bytes / if self.tenant.is_some() { 2 } else { 1 };
         self.request_bytes.min(usable_bytes.saturating_sub(held_bytes))
     }
 
-    /// Returns a handle to this budget that also counts bodies against one tenant's share.
-    pub fn with_share(&self, share: Option<Arc<AtomicUsize>>) -> Self {
-        BodyBudget { share, ..self.clone() }
+    /// Returns this budget for the bodies of a tenant that gets a fair share of it. With `None`,
+    /// they may use all of it.
+    pub fn with_share(&self, tenant: Option<Tenant>) -> Self {
+        BodyBudget { tenant, ..self.clone() }
     }
 
     /// Waits until a large body may be processed. Hold the permit only while computing, not while
     /// waiting for a client or the disk.
-    pub async fn processing_permit(&self) -> OwnedSemaphorePermit {
-        self.processing.clone().acquire_owned().await.expect("the semaphore is never closed")
+    pub async fn processing_permit(&self) -> Permit {
+        self.processing.acquire(1).await
     }
 
     pub fn permit(&self) -> BodyPermit {
-        let permits =
-            self.free.clone().try_acquire_many_owned(0).expect("the semaphore is never closed");
-        let metrics = self.metrics.clone();
-        let memory_limits = self.memory_limits.clone();
+        let share = if self.tenant.is_some() { Share::Fair } else { Share::All };
         BodyPermit {
-            permits,
-            metrics,
-            memory_limits,
+            permit: self.memory.empty_permit(&self.tenant, share),
+            memory_limits: self.memory_limits.clone(),
             reserve_bytes: self.reserve_bytes,
-            share: self.share.clone(),
         }
     }
 
     #[cfg(test)]
     pub(crate) fn free_bytes(&self) -> usize {
-        self.free.available_permits()
+        self.memory.free()
     }
 }
 
 /// The part of the budget that one body has reserved. Released when it is dropped.
 #[derive(Debug)]
 pub struct BodyPermit {
-    permits: OwnedSemaphorePermit,
-    metrics: Arc<ReceiverMetrics>,
+    permit: Permit<Option<Tenant>>,
     memory_limits: MemoryLimits,
     reserve_bytes: usize,
-    share: Option<Arc<AtomicUsize>>,
 }
 
 impl BodyPermit {
     pub fn bytes(&self) -> usize {
-        self.permits.num_permits()
+        self.permit.amount()
     }
 
     /// Reserves more bytes. Call it before allocating them.
     pub fn grow(&mut self, bytes: usize) -> Result<(), NoMemory> {
-        if !self.memory_limits.allows(self.bytes(), bytes) {
-            return Err(NoMemory);
-        }
-        let more = u32::try_from(bytes).map_err(|_| NoMemory)?;
-        let budget = self.permits.semaphore().clone();
         let is_large = self.bytes().saturating_add(bytes) > LARGE_BYTES;
-        if is_large && budget.available_permits() < self.reserve_bytes.saturating_add(bytes) {
-            return Err(NoMemory);
-        }
-        // The only body of a tenant may be as large as any.
-        let left = budget.available_permits().saturating_sub(bytes);
-        let held =
-            self.share.as_ref().map(|held| held.load(Relaxed)).filter(|held| *held > self.bytes());
-        if held.is_some_and(|held| !fits_share((held + bytes) as u64, left as u64)) {
-            return Err(NoMemory);
-        }
-        self.permits.merge(budget.try_acquire_many_owned(more).map_err(|_| NoMemory)?);
-        self.metrics.buffered_bytes.add(bytes as u64);
-        if let Some(held) = &self.share {
-            held.fetch_add(bytes, Relaxed);
-        }
-        Ok(())
+        let reserve_bytes = if is_large { self.reserve_bytes } else { 0 };
+        let fits = self.memory_limits.allows(self.bytes(), bytes)
+            && self.permit.try_grow_leaving(bytes, reserve_bytes);
+        if fits { Ok(()) } else { Err(NoMemory) }
     }
 
     /// Keeps the reservation for a buffer until the last clone of that is dropped.
@@ -159,24 +132,13 @@ impl BodyPermit {
     }
 
     pub fn shrink(&mut self, bytes: usize) {
-        if let Some(permit) = self.permits.split(bytes) {
-            self.metrics.buffered_bytes.sub(permit.num_permits() as u64);
-            if let Some(held) = &self.share {
-                held.fetch_sub(permit.num_permits(), Relaxed);
-            }
-        }
+        self.permit.shrink(bytes);
     }
 }
 
 impl AsRef<[u8]> for ChargedBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-impl Drop for BodyPermit {
-    fn drop(&mut self) {
-        self.shrink(self.bytes());
     }
 }
 
@@ -212,7 +174,8 @@ mod tests {
                 || Some(budget.permit()).and_then(|mut body| body.grow(10).is_ok().then_some(body));
             Vec::from_iter(std::iter::from_fn(body))
         };
-        let [noisy, other] = [(); 2].map(|()| budget.with_share(Some(Arc::default())));
+        let [noisy, other] =
+            ["noisy", "other"].map(|name| budget.with_share(Tenant::new(name).ok()));
         let held = fill(&noisy);
         assert_eq!((held.len(), fill(&other).len()), (5, 2));
         drop(held);

@@ -42,4 +42,4 @@ pub use source_offsets::{SourceOffset, SourceOffsets};
 
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_runtime::MetricSpec]] =
-    &[ReceiverMetrics::SPECS, RemoteWriteMetrics::SPECS];
+    &[ReceiverMetrics::SPECS, metrics::SPECS, RemoteWriteMetrics::SPECS];

@@ -1,6 +1,8 @@
 //! The metrics of the receivers: rejected requests, connections and buffers.
 
-use tributary_runtime::{Gauge, metrics};
+use std::sync::Arc;
+
+use tributary_runtime::{BudgetMetrics, Metric, NamedBudget, metric_specs, metrics};
 
 use crate::ingest_error::IngestError;
 
@@ -42,17 +44,41 @@ metrics! {
             pub connections_ended_not_http = "not_http",
             pub connections_ended_flood = "flood",
         };
-        /// Memory used for request bodies. The limit is a
-        /// [share of `memory`](../guides/memory.md#budgets).
-        Gauge "tributary_edge_buffered_bytes" => pub buffered_bytes;
     } and {
-        /// Bytes that clients may send without waiting (HTTP/2 windows and read buffers). It is not
-        /// exported.
-        pub flow_control_bytes: Gauge,
+        /// The memory for request bodies, in bytes.
+        pub bodies: Arc<BudgetMetrics>,
+        /// The slots for processing large bodies.
+        pub large_bodies: Arc<BudgetMetrics>,
+        /// The bytes that clients may send without waiting (HTTP/2 windows and read buffers).
+        pub flow_control: Arc<BudgetMetrics>,
+        /// The HTTP/2 calls beyond those that each connection is guaranteed.
+        pub shared_calls: Arc<BudgetMetrics>,
     }
 }
 
+metric_specs! {
+    /// Memory used for request bodies. The limit is a
+    /// [share of `memory`](../guides/memory.md#budgets).
+    Gauge "tributary_edge_buffered_bytes" ["edge"] => BUFFERED_BYTES;
+}
+
 impl ReceiverMetrics {
+    /// The metrics without the label `edge`, which the node adds.
+    pub fn collect(&self) -> Vec<Metric> {
+        let mut metrics = self.read(&[]);
+        metrics.push(BUFFERED_BYTES.read(&[], &self.bodies.used));
+        metrics
+    }
+
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        vec![
+            ("request_bodies_bytes", self.bodies.clone()),
+            ("large_bodies", self.large_bodies.clone()),
+            ("flow_control_bytes", self.flow_control.clone()),
+            ("shared_http2_calls", self.shared_calls.clone()),
+        ]
+    }
+
     pub fn count_error(&self, error: &IngestError) {
         let counter = match error {
             IngestError::TooLarge(_) => &self.refused_too_large,

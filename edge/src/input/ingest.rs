@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_access::Volume;
 use tributary_model::{Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
 use tributary_otlp::{Config, RequestDeltas};
 use tributary_proto::{EdgeId, ProducerId};
 use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
-use tributary_runtime::{Clock, Metric, off_runtime_if_large};
+use tributary_runtime::{Budget, Clock, Metric, Permit, off_runtime_if_large};
 use tributary_wal::MAX_RECORD_BYTES;
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -44,12 +44,10 @@ pub struct EdgeHandle {
     pub(crate) metrics: Arc<EdgeMetrics>,
     pub(crate) tenants: Arc<Tenants>,
     pub(crate) dedup: Dedup,
-    /// Records for the journal. `queue_permits` limits their size.
+    /// Records for the journal. `queue_bytes` limits their size.
     pub(crate) commands: mpsc::UnboundedSender<Command>,
     pub(crate) totals: TotalsHandle,
-    /// One permit for each byte of `queue_bytes`.
-    pub(crate) queue_permits: Arc<Semaphore>,
-    pub(crate) queue_bytes: usize,
+    pub(crate) queue_bytes: Budget,
     pub(crate) journal_limit_bytes: u64,
     pub(crate) memory_limits: MemoryLimits,
     pub(crate) pods: Option<Arc<Pods>>,
@@ -63,7 +61,7 @@ pub(crate) struct Command {
     pub(crate) payload: CommandPayload,
     pub(crate) answer: oneshot::Sender<Result<(), IngestError>>,
     pub(crate) queued_at: Instant,
-    pub(crate) _permit: OwnedSemaphorePermit,
+    pub(crate) _permit: Permit,
 }
 
 pub(crate) enum CommandPayload {
@@ -104,7 +102,7 @@ impl PendingRequest {
 pub(crate) struct ReservedRecord {
     record: Bytes,
     payload: CommandPayload,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 }
 
 /// The samples of a request in parts, which are written one after the other under one reservation
@@ -112,13 +110,13 @@ pub(crate) struct ReservedRecord {
 #[must_use = "they are not written yet"]
 pub(crate) struct ReservedParts {
     parts: Vec<RequestSamples>,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 }
 
 impl ReservedParts {
     /// The bytes of the queue that it holds.
     pub(crate) fn bytes(&self) -> usize {
-        self.permit.num_permits()
+        self.permit.amount()
     }
 }
 
@@ -138,9 +136,7 @@ impl EdgeHandle {
 
     /// All metrics of the edge, including those that are only measured now.
     pub fn collect(&self) -> Vec<Metric> {
-        let waiting =
-            self.queue_bytes - self.queue_permits.available_permits().min(self.queue_bytes);
-        self.metrics.queue_bytes.set(waiting as u64);
+        self.metrics.queue_bytes.set(self.queue_bytes.used() as u64);
         self.metrics.observe_time(self.clock.now_ms());
         self.metrics.collect()
     }
@@ -226,8 +222,8 @@ impl EdgeHandle {
             let (record, payload) =
                 off_runtime_if_large(part.bytes(), || self.encode_samples(part, delivery));
             // The last record takes the reservation along, since it may outlive this future.
-            let bytes = if parts.peek().is_none() { permit.num_permits() } else { 0 };
-            let permit = permit.split(bytes).expect("it has as many");
+            let bytes = if parts.peek().is_none() { permit.amount() } else { 0 };
+            let permit = permit.split(bytes);
             self.write(sender, ReservedRecord { record, payload, permit }).await?;
         }
         Ok(())
@@ -297,10 +293,11 @@ impl EdgeHandle {
         }
         self.metrics.check_disk()?;
         IngestError::if_full(self.metrics.journal_bytes.get(), self.journal_limit_bytes)?;
-        match self.queue_permits.available_permits() {
-            0 => Err(IngestError::Overload { waiting_bytes: self.queue_bytes }),
-            _ => Ok(()),
+        if self.queue_bytes.free() == 0 {
+            self.metrics.queue.refused.add(1);
+            return Err(IngestError::Overload { waiting_bytes: self.queue_bytes.capacity() });
         }
+        Ok(())
     }
 
     fn reserve(
@@ -327,17 +324,11 @@ impl EdgeHandle {
     }
 
     /// Takes capacity in the queue for a request that already has `held_bytes` of it.
-    fn acquire_queue(
-        &self,
-        bytes: usize,
-        held_bytes: usize,
-    ) -> Result<OwnedSemaphorePermit, IngestError> {
+    fn acquire_queue(&self, bytes: usize, held_bytes: usize) -> Result<Permit, IngestError> {
         // A request that is larger than the whole queue is accepted when that is empty.
-        let bytes = bytes.min(self.queue_bytes - held_bytes) as u32;
-        let full = |_| IngestError::Overload {
-            waiting_bytes: self.queue_bytes - self.queue_permits.available_permits(),
-        };
-        self.queue_permits.clone().try_acquire_many_owned(bytes).map_err(full)
+        let bytes = bytes.min(self.queue_bytes.capacity() - held_bytes);
+        let full = || IngestError::Overload { waiting_bytes: self.queue_bytes.used() };
+        self.queue_bytes.try_acquire(bytes).ok_or_else(full)
     }
 }
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tributary_access::{FairSlots, Slot, Volume};
+use tributary_access::Volume;
 use tributary_model::{Labels, Limit, RequestSamples, Tenant};
 use tributary_otlp::ExternalLabels;
 use tributary_proto::ReplicaElector;
 use tributary_receivers::{
     IngestError, Reservation, SampleCounts, WriteConsumer, WriteOutcome, WriteRequest,
 };
-use tributary_runtime::off_runtime_if_large;
+use tributary_runtime::{Budget, Permit, off_runtime_if_large};
 
 use super::checks::SeriesChecks;
 use super::decode::{Decoded, Decoder, Verdicts};
@@ -27,7 +27,7 @@ const MAX_DECODING: usize = 8;
 pub struct RemoteWrite {
     edge: EdgeHandle,
     elections: Elections,
-    decoding: FairSlots,
+    decoding: Budget<Tenant>,
 }
 
 impl WriteConsumer for RemoteWrite {
@@ -73,7 +73,8 @@ impl WriteConsumer for RemoteWrite {
 impl RemoteWrite {
     pub fn new(edge: EdgeHandle, elector: Arc<dyn ReplicaElector>) -> Self {
         let elections = Elections::new(elector);
-        RemoteWrite { edge, elections, decoding: FairSlots::new(MAX_DECODING) }
+        let decoding = Budget::with_metrics(MAX_DECODING, edge.metrics.write_decoding.clone());
+        RemoteWrite { edge, elections, decoding }
     }
 
     /// Returns the samples of a request, and the reservation that covers them.
@@ -130,8 +131,8 @@ impl RemoteWrite {
         Ok((decoded, memory))
     }
 
-    async fn decoding_slot(&self, tenant: &Tenant) -> Slot {
-        self.decoding.acquire(tenant, self.edge.tenants.access.share(tenant)).await
+    async fn decoding_slot(&self, tenant: &Tenant) -> Permit<Tenant> {
+        self.decoding.acquire_for(tenant, self.edge.tenants.access.share(tenant), 1).await
     }
 }
 

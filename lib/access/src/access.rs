@@ -12,11 +12,10 @@ use tokio::time::{Instant, sleep};
 use tributary_model::Tenant;
 use tributary_proto::link::ShareNames;
 use tributary_proto::node::TenantUse;
-use tributary_runtime::{Metric, metric_specs};
+use tributary_runtime::{Metric, Share, metric_specs};
 
 use crate::account::Account;
 use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};
-use crate::fair_slots::Share;
 use crate::key::Principal;
 use crate::name_sampler::{MAX_PAUSE, MIN_PAUSE, NameSampler};
 use crate::refusal_log::RefusalLog;
@@ -105,7 +104,7 @@ impl Access {
             || !self.tenant_registry.borrow().tenants.keys().all(Tenant::is_built_in)
     }
 
-    /// The part of shared slots that a tenant may hold.
+    /// The part of a budget that a tenant may hold.
     pub fn share(&self, tenant: &Tenant) -> Share {
         if self.is_shared(tenant) { Share::Fair } else { Share::All }
     }

@@ -1,8 +1,5 @@
 //! The resources that one tenant uses in one process.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tracing::warn;
@@ -50,8 +47,6 @@ pub struct Account {
     /// Requests that were rejected because of a limit or a share.
     pub refused: Counter,
     pub running_queries: Gauge,
-    /// The memory that the bodies of the tenant's requests hold, in bytes.
-    pub body_bytes: Arc<AtomicUsize>,
     active_series: Mutex<ActiveSeries>,
     rejections: Mutex<Rejections>,
 }
@@ -63,7 +58,6 @@ impl Account {
             rates: [(); 2].map(|()| Mutex::new(Rate::new(Instant::now()))),
             refused: Counter::default(),
             running_queries: Gauge::default(),
-            body_bytes: Arc::default(),
             active_series: Mutex::new(ActiveSeries::new(Instant::now())),
             rejections: Mutex::default(),
         }

@@ -10,7 +10,8 @@
 //!   its version.
 //! - [`Access`] holds the newest tenant registry that a process has, and an [`Account`] with the
 //!   use of each tenant.
-//! - [`FairSlots`] divide what tenants share fairly among them, such as the slots for queries.
+//! - [`Access::share`] is the part of a budget that a tenant may hold, such as of the slots for
+//!   queries. [`QueueShare`] applies the same rule to queues on disk.
 //! - [`ConnectionSlots`] choose the connection that a full port closes for a new one.
 //! - A [`KeyPolicy`] says whether a port requires API keys. It depends on where the node listens,
 //!   never on the request.
@@ -25,7 +26,6 @@ mod cardinality;
 mod cipher;
 mod connection_slots;
 mod credentials;
-mod fair_slots;
 mod key;
 mod name_sampler;
 mod rate;
@@ -46,13 +46,12 @@ pub use connection_slots::{
     ConnectionActivity, ConnectionSlot, ConnectionSlots, Evictable, SlotGuard,
 };
 pub use credentials::{key_in, tenant_in};
-pub use fair_slots::{FairSlots, Share, Slot};
 pub use key::{Key, Principal, Role, Scope};
 pub use name_sampler::NameSampler;
 pub use rate::OverLimit;
 pub use refusal_log::RefusalLog;
 pub use secret::{Fingerprint, new_key, new_secret};
-pub use share::{QueueShare, fits_share};
+pub use share::QueueShare;
 pub use tenant::{Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
 pub use tenant_registry::{RegistryChange, RegistryRejection, TenantRegistry};
 

@@ -1,13 +1,8 @@
-//! Dynamic threshold: keeps one tenant from filling what all tenants share.
+//! Dynamic threshold: keeps one tenant from filling a queue that all tenants share.
 
 use std::collections::VecDeque;
 
-/// Whether a tenant may hold `held` of a resource of which `free` remains beside that. So one
-/// tenant gets at most a half, two get a third each, and some is always left for the next one.
-/// Network switches divide their buffers by this rule.
-pub fn fits_share(held: u64, free: u64) -> bool {
-    held <= free
-}
+use tributary_runtime::fits_share;
 
 /// The part that one tenant has of a queue that loses its oldest items first, such as a journal.
 ///

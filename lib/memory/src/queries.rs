@@ -18,9 +18,9 @@ use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
 use thiserror::Error;
-use tributary_access::{FairSlots, Share, Slot};
 use tributary_disk::real::BlockingRead;
 use tributary_model::Tenant;
+use tributary_runtime::{Budget, Permit, Share};
 
 use crate::{ALLOCATED_BY_QUERIES, THREAD_COUNT, queries_bytes};
 
@@ -52,12 +52,12 @@ pub enum QueryMemoryError {
 struct QueryMemory {
     bytes: AtomicI64,
     budget: QueryBudget,
-    lock: OnceLock<Slot>,
+    lock: OnceLock<Permit<Tenant>>,
     /// Whether the query was denied memory because another query had the lock.
     was_refused: AtomicBool,
 }
 
-static MEMORY_LOCK: LazyLock<FairSlots> = LazyLock::new(|| FairSlots::new(1));
+static MEMORY_LOCK: LazyLock<Budget<Tenant>> = LazyLock::new(|| Budget::new(1));
 static LOCK_HOLDER: Mutex<Weak<QueryMemory>> = Mutex::new(Weak::new());
 
 /// Checks whether the query that this thread is polling may keep its memory, and allocate
@@ -124,14 +124,14 @@ impl QueryMemory {
         if all.saturating_sub(of_holder) <= shared && all <= limit_bytes {
             return true;
         }
-        match MEMORY_LOCK.try_acquire(tenant, Share::All) {
+        match MEMORY_LOCK.try_acquire_for(tenant, Share::All, 1) {
             Some(lock) => self.hold_lock(lock),
             None => self.was_refused.store(true, Relaxed),
         }
         self.lock.get().is_some() && all <= limit_bytes
     }
 
-    fn hold_lock(self: &Arc<Self>, lock: Slot) {
+    fn hold_lock(self: &Arc<Self>, lock: Permit<Tenant>) {
         *LOCK_HOLDER.lock() = Arc::downgrade(self);
         self.lock.get_or_init(|| lock);
     }
@@ -179,7 +179,7 @@ impl CountedQuery<()> {
 
     /// Whether this query has the memory lock, and another tenant waits for it.
     pub fn delays_other_tenant(&self) -> bool {
-        self.memory.lock.get().is_some_and(Slot::is_awaited_by_other_tenant)
+        self.memory.lock.get().is_some_and(Permit::is_awaited_by_other_tenant)
     }
 
     /// The query keeps the lock until all its parts are dropped.
@@ -187,7 +187,7 @@ impl CountedQuery<()> {
         if let QueryBudget::Shared { tenant, .. } = &self.memory.budget
             && !self.has_lock()
         {
-            self.memory.hold_lock(MEMORY_LOCK.acquire(tenant, Share::All).await);
+            self.memory.hold_lock(MEMORY_LOCK.acquire_for(tenant, Share::All, 1).await);
         }
     }
 }

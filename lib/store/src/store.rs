@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_disk::{Disk, DiskError, ErrorKind};
 use tributary_proto::ShardId;
-use tributary_runtime::{Shutdown, TaskGroup};
+use tributary_runtime::{Budget, Shutdown, TaskGroup};
 use tributary_wal::LogError;
 use tributary_wal::streams::{self, Damage, StreamError, StreamsHandle, StreamsService};
 
@@ -18,7 +18,7 @@ use crate::export::Exports;
 use crate::metrics::StoreMetrics;
 use crate::number::{self, Found};
 use crate::shard::{
-    Consensus, Place, Proposer, Replica, Shard, ShardChannels, ShardOptions, WriterPermits,
+    Consensus, Place, Proposer, Replica, Shard, ShardChannels, ShardHandle, ShardOptions,
 };
 use crate::store_handle::StoreHandle;
 
@@ -98,7 +98,10 @@ impl Store {
             let has_peers = consensus.has_peers();
             check_shard_count(&*disk, options.shards, has_peers).await?;
             let metrics = Arc::new(StoreMetrics::default());
-            let permits = WriterPermits::new(options.writers);
+            // Edges send batches to all shards together, so all checkpoints are due together too.
+            // If they all ran at once, they would take several times the memory of the heads, and
+            // all CPU threads.
+            let permits = Budget::new(options.writers);
             let (log, streams) = match open_log(disk.clone(), options.log).await {
                 Err(error) if has_peers && error.kind == ErrorKind::Corrupt => {
                     warn!(%error, "the log is damaged and moves to {DAMAGED_LOG_DIR}; this core copies its shards from the others");
@@ -173,12 +176,16 @@ impl Store {
                 handles.push(handle);
             }
             let log_reader = streams.reader().clone();
+            let queues = handles.iter().map(ShardHandle::budget);
+            let budgets =
+                queues.chain([streams.budget(), permits.named("shard_writers")]).collect();
             let handle = StoreHandle {
                 shards: handles.into(),
                 log: log_reader,
                 log_seconds: log.write_seconds(),
                 exports,
                 metrics,
+                budgets,
                 clock: None,
             };
             Ok((Store { log, shards, proposers }, handle, streams, replicas))

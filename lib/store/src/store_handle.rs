@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use tributary_model::Tenant;
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shards};
-use tributary_runtime::{Clock, Histogram, Metric};
+use tributary_runtime::{Clock, Histogram, Metric, NamedBudget};
 use tributary_wal::streams::{StreamReader, Usage};
 
 use crate::command::{ShardCommand, TimestampedCommand};
@@ -23,6 +23,7 @@ pub struct StoreHandle {
     pub(crate) log_seconds: Arc<Histogram>,
     pub(crate) exports: Arc<Exports>,
     pub(crate) metrics: Arc<StoreMetrics>,
+    pub(crate) budgets: Arc<[NamedBudget]>,
     /// Gives each command its time of receipt. Without a clock that is the latest possible time.
     pub(crate) clock: Option<Arc<dyn Clock>>,
 }
@@ -34,6 +35,10 @@ impl StoreHandle {
 
     pub fn collect(&self) -> Vec<Metric> {
         self.metrics.collect(self.failed_shards().len(), self.log.usage(), &self.log_seconds)
+    }
+
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        self.budgets.to_vec()
     }
 
     /// Disk usage of the shards' log.

@@ -6,7 +6,6 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -17,13 +16,14 @@ use bytes::BytesMut;
 use futures::stream;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::ServedArchive;
 use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_http::{CHUNK_BYTES, timed_body};
 use tributary_raft::Cluster;
+use tributary_runtime::Budget;
 
 pub(super) const NO_ARCHIVE: &str =
     "this core was not installed from an archive, so it has none to serve";
@@ -62,7 +62,7 @@ impl Archive {
     }
 
     pub(super) fn router(&self) -> Router {
-        let downloads = Arc::new(Semaphore::new(MAX_DOWNLOADS));
+        let downloads = Budget::new(MAX_DOWNLOADS);
         [SCRIPT_PATH, ARCHIVE_PATH].into_iter().fold(Router::new(), |router, path| {
             let file = self.file(path);
             let downloads = downloads.clone();
@@ -75,8 +75,8 @@ impl Archive {
     }
 }
 
-async fn send(path: PathBuf, downloads: Arc<Semaphore>) -> Response {
-    let Ok(Ok(permit)) = timeout(WAIT_TIMEOUT, downloads.acquire_owned()).await else {
+async fn send(path: PathBuf, downloads: Budget) -> Response {
+    let Ok(permit) = timeout(WAIT_TIMEOUT, downloads.acquire(1)).await else {
         let reason = format!("{MAX_DOWNLOADS} downloads are running: try again\n");
         return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "10")], reason)
             .into_response();
@@ -105,10 +105,10 @@ mod tests {
     #[tokio::test]
     async fn a_download_waits_while_the_others_are_not_read() {
         let large = std::env::current_exe().unwrap();
-        let downloads = Arc::new(Semaphore::new(1));
+        let downloads = Budget::new(1);
         let unread = send(large.clone(), downloads.clone()).await;
         let mut next = Box::pin(send(large, downloads.clone()));
-        assert!(poll!(&mut next).is_pending() && downloads.available_permits() == 0);
+        assert!(poll!(&mut next).is_pending() && downloads.free() == 0);
         drop(unread);
         assert_eq!(next.await.status(), StatusCode::OK);
     }

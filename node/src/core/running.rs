@@ -221,6 +221,9 @@ fn observe(process: &mut Process, core: &CoreHandle) {
         ]
         .concat()
     });
+    let disk = &process.folder().disk;
+    let budgets = [core.cluster.budgets(), core.rule_metrics.budgets(), disk.budgets()].concat();
+    process.registry().add_budgets(move || budgets.clone());
     let parquet_metrics = core.parquet_metrics.clone();
     process.registry().add(&[], move || parquet_metrics.read(&[]));
     let store = core.cluster.store().clone();

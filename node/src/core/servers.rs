@@ -198,6 +198,8 @@ impl CoreProcess {
         );
         let metrics = api.metrics().clone();
         self.process.registry().add(&[], move || metrics.collect());
+        let budgets = api.budgets();
+        self.process.registry().add_budgets(move || budgets.clone());
         api
     }
 

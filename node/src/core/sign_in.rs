@@ -36,6 +36,8 @@ pub(super) fn start(process: &mut Process, cluster: &Cluster) -> Result<Option<A
     };
     let sign_in =
         Arc::new(SignIn::new(options, cluster.clone(), identity.clone()).context("oidc")?);
+    let budgets = sign_in.budgets();
+    process.registry().add_budgets(move || budgets.clone());
     process.accept_users(sign_in.clone());
     Ok(Some(sign_in))
 }

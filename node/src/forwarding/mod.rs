@@ -71,6 +71,10 @@ pub(crate) async fn start(
         }
     });
     let observed = handle.clone();
+    process.registry().add_budgets(move || observed.budgets());
+    let observed = observed_sampler.clone();
+    process.registry().add_budgets(move || observed.budgets());
+    let observed = handle.clone();
     let clock = process.clock();
     process.registry().add(&[], move || observed.collect(clock.now_ms()));
     process.registry().add(&[], move || observed_sampler.collect());

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::{error, info, warn};
@@ -23,6 +22,7 @@ use tributary_identity::{JoinToken, NodeIdentity};
 use tributary_kubernetes::{ApiError, Installation};
 use tributary_link::pki::{PeerName, TrustedCas, fingerprint_of};
 use tributary_raft::Cluster;
+use tributary_runtime::Budget;
 
 use crate::admin::status;
 use crate::health::NotReady;
@@ -123,12 +123,12 @@ pub(crate) async fn keep_ca_published(
 pub(crate) struct PodJoins {
     installation: Installation,
     edge_hosts: Vec<String>,
-    reviews: Semaphore,
+    reviews: Budget,
 }
 
 impl PodJoins {
     pub(crate) fn new(installation: Installation, edge_hosts: Vec<String>) -> Self {
-        PodJoins { installation, edge_hosts, reviews: Semaphore::new(MAX_REVIEWS) }
+        PodJoins { installation, edge_hosts, reviews: Budget::new(MAX_REVIEWS) }
     }
 
     /// Lets a pod of the installation join, or a node that has a join token.
@@ -148,7 +148,7 @@ impl PodJoins {
         }
         let unavailable = |error: ApiError| Status::unavailable(error.to_string());
         let reviewed = {
-            let _permit = self.reviews.acquire().await;
+            let _permit = self.reviews.acquire(1).await;
             self.installation.review(&request.secret).await
         };
         let pod = reviewed.map_err(unavailable)?.filter(|pod| pod.is_core == request.is_core);

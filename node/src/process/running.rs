@@ -169,6 +169,8 @@ impl Process {
         self.edges.add(name, handle);
         let observed = handle.clone();
         self.registry.add(&[("edge", name)], move || observed.collect());
+        let metrics = handle.metrics().clone();
+        self.registry.add_budgets(move || metrics.budgets());
         self.watch_edge(&format!("edge:{name}"), handle.metrics().clone());
     }
 
@@ -227,6 +229,8 @@ impl Process {
         let scrape = scrape::Scrape::new(options, self.edges.scraped());
         let metrics = scrape.metrics().clone();
         self.registry.add(&[], move || metrics.read(&[]));
+        let budgets = scrape.budgets();
+        self.registry.add_budgets(move || budgets.clone());
         self.serve("the span metrics port", listeners, scrape::routes(scrape));
     }
 

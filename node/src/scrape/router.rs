@@ -11,9 +11,10 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream;
 use tokio::time::Instant;
-use tributary_access::{Caller, FairSlots, Permission, Scope, Share, Slot};
+use tributary_access::{Caller, Permission, Scope};
 use tributary_http::{Methods, Routes};
-use tributary_model::Naming;
+use tributary_model::{Naming, Tenant};
+use tributary_runtime::{Budget, NamedBudget, Permit, Share};
 
 use super::accept;
 use super::edges::Edges;
@@ -40,18 +41,22 @@ impl Default for Options {
 pub struct Scrape {
     options: Arc<Options>,
     edges: Edges,
-    slots: FairSlots,
+    slots: Budget<Tenant>,
     metrics: Arc<ScrapeMetrics>,
 }
 
 impl Scrape {
     pub fn new(options: Options, edges: Edges) -> Self {
-        let slots = FairSlots::new(options.max_concurrent);
+        let slots = Budget::new(options.max_concurrent);
         Scrape { options: Arc::new(options), edges, slots, metrics: Arc::default() }
     }
 
     pub fn metrics(&self) -> &Arc<ScrapeMetrics> {
         &self.metrics
+    }
+
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        vec![self.slots.named("scrapes")]
     }
 }
 
@@ -70,7 +75,7 @@ async fn metrics(
     headers: HeaderMap,
 ) -> Response {
     let share = if caller.is_operator { Share::All } else { Share::Fair };
-    let Some(slot) = scrape.slots.try_acquire(&caller.tenant, share) else {
+    let Some(slot) = scrape.slots.try_acquire_for(&caller.tenant, share, 1) else {
         scrape.metrics.rejected.add(1);
         let reason = "too many scrapes are already running: try again later\n";
         return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], reason)
@@ -103,7 +108,7 @@ struct ResponseBody {
     gzip: Option<GzipStream>,
     began: Instant,
     metrics: Arc<ScrapeMetrics>,
-    _slot: Slot,
+    _slot: Permit<Tenant>,
 }
 
 impl ResponseBody {

@@ -3,18 +3,21 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use tributary_runtime::Metric;
+use tributary_runtime::{BudgetMetrics, Metric, NamedBudget};
 
 /// Collects the metrics of a node's components. Clones share their components.
 #[derive(Clone, Default)]
 pub struct Registry {
     collectors: Arc<RwLock<Vec<Collector>>>,
+    budgets: Arc<RwLock<Vec<Box<ListBudgets>>>>,
     /// They run after all `collectors`.
     summaries: Arc<RwLock<Vec<Collector>>>,
 }
 
 /// Gets the metrics that were collected so far, and returns further ones.
 type Collect = dyn Fn(&[Metric]) -> Vec<Metric> + Send + Sync;
+
+type ListBudgets = dyn Fn() -> Vec<NamedBudget> + Send + Sync;
 
 struct Collector {
     labels: Vec<(&'static str, String)>,
@@ -33,6 +36,11 @@ impl Registry {
         let collector = Collector { labels, collect: Box::new(move |_| collect()) };
         // Ignore poisoning: the list is only extended, so a panic leaves it valid.
         self.collectors.write().push(collector);
+    }
+
+    /// Adds the budgets of a component. Those with the same name add up over all components.
+    pub fn add_budgets(&self, list: impl Fn() -> Vec<NamedBudget> + Send + Sync + 'static) {
+        self.budgets.write().push(Box::new(list));
     }
 
     /// Adds metrics that are computed from those of all components.
@@ -54,6 +62,7 @@ impl Registry {
                 metrics.push(metric);
             }
         }
+        metrics.extend(BudgetMetrics::collect(self.budgets.read().iter().flat_map(|list| list())));
         metrics
     }
 }

@@ -11,7 +11,7 @@ use tributary_metadata::{
 };
 use tributary_proto::ShardId;
 use tributary_proto::link::{Identify, Request, RequestKind};
-use tributary_runtime::Metric;
+use tributary_runtime::{Metric, NamedBudget};
 use tributary_store::{LogPosition, Replica, StoreHandle};
 
 use crate::adapter::types::leader_of;
@@ -74,6 +74,13 @@ impl Cluster {
     /// The metrics of replication.
     pub fn collect_replication(&self) -> Vec<Metric> {
         self.groups.collect()
+    }
+
+    /// The budgets of the store and of replication.
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        let mut budgets = self.store().budgets();
+        budgets.push(self.groups.copy_budget());
+        budgets
     }
 }
 

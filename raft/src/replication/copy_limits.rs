@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
+use tributary_runtime::{Budget, NamedBudget, Permit};
 
 /// The size of the shards that are copied at the same time. Small copies mostly wait for round
 /// trips, so many run at once.
-const BUDGET_MIB: u64 = 64;
+const BUDGET_BYTES: u64 = 64 << 20;
+/// A smaller shard counts as this size.
+const MIN_COPY_BYTES: u64 = 1 << 20;
 /// The number of copies that run at once however large their shards are.
 pub(super) const LARGE_COPIES: u64 = 4;
 
 pub(crate) struct CopyLimits {
-    /// A permit for each MiB of the budget.
-    running: Semaphore,
+    running_bytes: Budget,
     bytes_per_second: u64,
     /// When the files that were requested so far have had their time.
     free_at: Mutex<Instant>,
@@ -23,16 +24,20 @@ pub(crate) struct CopyLimits {
 impl CopyLimits {
     pub(super) fn new(bytes_per_second: u64) -> Self {
         CopyLimits {
-            running: Semaphore::new(BUDGET_MIB as usize),
+            running_bytes: Budget::new(BUDGET_BYTES as usize),
             bytes_per_second,
             free_at: Mutex::new(Instant::now()),
         }
     }
 
+    pub(super) fn budget(&self) -> NamedBudget {
+        self.running_bytes.named("shard_copies_bytes")
+    }
+
     /// Waits until a shard of this size may be copied.
-    pub(super) async fn admit_shard(&self, bytes: u64) -> SemaphorePermit<'_> {
-        let mib = bytes.div_ceil(1 << 20).clamp(1, BUDGET_MIB / LARGE_COPIES);
-        self.running.acquire_many(mib as u32).await.expect("the semaphore is never closed")
+    pub(super) async fn admit_shard(&self, bytes: u64) -> Permit {
+        let bytes = bytes.clamp(MIN_COPY_BYTES, BUDGET_BYTES / LARGE_COPIES);
+        self.running_bytes.acquire(bytes as usize).await
     }
 
     /// Waits until a file of this size may be requested.

@@ -17,7 +17,7 @@ use tributary_metadata::{
 };
 use tributary_proto::link::{Delete, ShardProgress};
 use tributary_proto::{ProposeError, ShardId};
-use tributary_runtime::Metric;
+use tributary_runtime::{Metric, NamedBudget};
 use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replica};
 use tributary_wal::MAX_RECORD_BYTES;
 
@@ -136,6 +136,10 @@ impl RaftGroups {
 
     pub fn collect(&self) -> Vec<Metric> {
         self.metrics.collect(&self.node, &self.by_shard)
+    }
+
+    pub(crate) fn copy_budget(&self) -> NamedBudget {
+        self.copy_limits.budget()
     }
 
     pub(crate) fn of(&self, shard: ShardId) -> &RaftGroup {

@@ -17,12 +17,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
-use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 use tributary_proto::Timeline;
 use tributary_proto::link::ReplicaSize;
-use tributary_runtime::{Backoff, Shutdown};
+use tributary_runtime::{Backoff, Permit, Shutdown};
 use tributary_store::{LogPosition, Replica, ReplicaState};
 
 use crate::adapter::instance::Instance;
@@ -65,7 +64,7 @@ pub(super) struct Runner {
 enum Job<'a> {
     /// The cluster metadata is small and urgent, so its copy needs no permit.
     Copy {
-        _permit: Option<SemaphorePermit<'a>>,
+        _permit: Option<Permit>,
     },
     Discard(&'a Replica),
 }
@@ -356,7 +355,7 @@ impl Runner {
 
     /// Waits until the budget for copies has capacity for this shard. A shard whose size is unknown
     /// counts as large.
-    async fn copy_permit(&self) -> SemaphorePermit<'_> {
+    async fn copy_permit(&self) -> Permit {
         let leader = self.group().leader().unwrap_or_default();
         let request = ReplicaSize { shard: self.replica.id().0 };
         let bytes = self.groups.node.ask(leader, Traffic::Entries, request, Bytes::new()).await;

@@ -13,13 +13,10 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tributary_access::Access;
-use tributary_access::Account;
-use tributary_access::FairSlots;
-use tributary_access::Share;
-use tributary_access::Slot;
+use tributary_access::{Access, Account};
 use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_model::Tenant;
+use tributary_runtime::{Budget, NamedBudget, Permit, Share};
 
 use super::error::{ApiError, ApiErrorKind, RETRY_AFTER_S};
 use crate::options::Options;
@@ -27,11 +24,11 @@ use crate::options::Options;
 pub(crate) struct Admission {
     /// The slots for running and waiting requests together. Without a free slot, a request is
     /// rejected at once, since it would probably time out while it waits.
-    queue: FairSlots,
-    running: FairSlots,
+    queue: Budget<Tenant>,
+    running: Budget<Tenant>,
     /// Counts the requests of each tenant for its limit `concurrent_queries`, which includes large
     /// ones.
-    of_tenants: FairSlots,
+    of_tenants: Budget<Tenant>,
     memory_bytes: usize,
     access: Arc<Access>,
 }
@@ -40,13 +37,13 @@ pub(crate) struct Admission {
 pub(crate) struct QueueSlot {
     pub(super) tenant: Tenant,
     pub(super) memory: CountedQuery<()>,
-    _held: Slot,
+    _held: Permit<Tenant>,
 }
 
 /// A handler's view of its admission: the running slot.
 #[derive(Clone)]
 pub(crate) struct Admitted {
-    running: Arc<Mutex<Option<Slot>>>,
+    running: Arc<Mutex<Option<Permit<Tenant>>>>,
 }
 
 impl Admitted {
@@ -60,7 +57,7 @@ impl Admitted {
 pub(super) struct Running {
     pub(super) admitted: Admitted,
     account: Arc<Account>,
-    _of_tenant: Slot,
+    _of_tenant: Permit<Tenant>,
 }
 
 impl Drop for Running {
@@ -73,17 +70,21 @@ impl Drop for Running {
 impl Admission {
     pub(crate) fn new(options: &Options, access: Arc<Access>) -> Self {
         Admission {
-            queue: FairSlots::new(options.max_running + options.max_waiting),
-            running: FairSlots::new(options.max_running),
-            of_tenants: FairSlots::new(usize::MAX),
+            queue: Budget::new(options.max_running + options.max_waiting),
+            running: Budget::new(options.max_running),
+            of_tenants: Budget::new(usize::MAX),
             memory_bytes: options.memory_bytes,
             access,
         }
     }
 
+    pub(crate) fn budgets(&self) -> Vec<NamedBudget> {
+        vec![self.queue.named("admitted_queries"), self.running.named("running_queries")]
+    }
+
     pub(crate) fn take_queue_slot(&self, tenant: &Tenant) -> Result<QueueSlot, ApiError> {
-        let Some(slot) = self.queue.try_acquire(tenant, self.access.share(tenant)) else {
-            return Err(if self.queue.try_acquire(tenant, Share::All).is_some() {
+        let Some(slot) = self.queue.try_acquire_for(tenant, self.access.share(tenant), 1) else {
+            return Err(if self.queue.free() > 0 {
                 let what = "has too many queries that are running or waiting";
                 let over = self.access.account(tenant).refuse(what, RETRY_AFTER_S);
                 ApiError::new(ApiErrorKind::TenantLimit, over.to_string())
@@ -102,11 +103,11 @@ impl Admission {
     /// waiting for the lock.
     pub(super) async fn wait_to_run(&self, slot: &QueueSlot) -> Running {
         let tenant = &slot.tenant;
-        let acquire = async |slots: &FairSlots, share| {
+        let acquire = async |slots: &Budget<Tenant>, share| {
             if slot.memory.has_lock() {
-                slots.acquire_first(tenant, share).await
+                slots.acquire_first_for(tenant, share, 1).await
             } else {
-                slots.acquire(tenant, share).await
+                slots.acquire_for(tenant, share, 1).await
             }
         };
         let limit = self.access.tenant_registry().limits(tenant).concurrent_queries;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::support::MemorySource;
-use tributary_access::FairSlots;
 use tributary_model::{Labels, NativeHistogram, SampleValue, Tenant};
 use tributary_query::source::Series;
 use tributary_query::{Engine, Error, MemoryCheck, Options, Params, QueryResult, Steps, Value};
+use tributary_runtime::Budget;
 
 const SECOND: i64 = 1_000;
 const MINUTE: i64 = 60 * SECOND;
@@ -486,7 +486,7 @@ async fn computed_labels_are_limited_and_count_as_memory() {
 
 #[tokio::test]
 async fn large_queries_of_two_tenants_take_turns() {
-    let options = Options { large_queries: FairSlots::new(1), ..Options::default() };
+    let options = Options { large_queries: Budget::new(1), ..Options::default() };
     let engine = Engine::new(options);
     let source = source_of(&[]);
     let params = Params::default();

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug_span};
 use tributary_model::{Labels, Tenant};
@@ -13,6 +12,7 @@ use tributary_query::report::{QueryDescription, Requester, SlowQueries, TARGET};
 use tributary_query::source::{SeriesSource, SourceError};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value};
+use tributary_runtime::{Budget, BudgetMetrics};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::error::EvaluationError;
@@ -27,16 +27,16 @@ const SLOW_QUERY: Duration = Duration::from_secs(2);
 /// Limits the queries that run at the same time. Slow queries may use only half of the slots, so
 /// that they cannot delay the others.
 pub(crate) struct Permits {
-    all: Semaphore,
-    of_slow: Semaphore,
+    all: Budget,
+    of_slow: Budget,
     /// The hashes of the queries that are slow, each with its tenant.
     slow: Mutex<BTreeSet<u64>>,
 }
 
 impl Permits {
-    pub(crate) fn new(slots: usize) -> Self {
-        let all = Semaphore::new(slots);
-        let of_slow = Semaphore::new(slots.div_ceil(2));
+    pub(crate) fn new(slots: usize, metrics: Arc<BudgetMetrics>) -> Self {
+        let all = Budget::with_metrics(slots, metrics);
+        let of_slow = Budget::new(slots.div_ceil(2));
         Permits { all, of_slow, slow: Mutex::default() }
     }
 
@@ -50,8 +50,8 @@ impl Permits {
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
         let waiting = debug_span!(target: TARGET, "wait_for_slot");
-        let _of_slow = if was_slow { Some(self.of_slow.acquire().await) } else { None };
-        let _slot = self.all.acquire().await;
+        let _of_slow = if was_slow { Some(self.of_slow.acquire(1).await) } else { None };
+        let _slot = self.all.acquire(1).await;
         drop(waiting);
         let began = Instant::now();
         let outcome = running.await;

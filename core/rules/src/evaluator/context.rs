@@ -97,7 +97,6 @@ impl Context {
         Context {
             role,
             alertmanagers,
-            metrics,
             catalogue: watch::Sender::new(rules.catalogue()),
             source: source.with_max_points(max_samples),
             positions: watch::Sender::default(),
@@ -112,9 +111,10 @@ impl Context {
             memory,
             max_points: max_samples,
             replays: REPLAY_BURSTS.map(TimeShare::new),
-            permits: Arc::new(Permits::new(RUNNING_QUERIES)),
-            searches: Permits::new(RUNNING_SEARCHES),
+            permits: Arc::new(Permits::new(RUNNING_QUERIES, metrics.queries.clone())),
+            searches: Permits::new(RUNNING_SEARCHES, metrics.searches.clone()),
             freshness: Mutex::default(),
+            metrics,
             rules,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tributary_model::Tenant;
-use tributary_runtime::{Counter, Metric, metric_specs, metrics};
+use tributary_runtime::{BudgetMetrics, Counter, Metric, NamedBudget, metric_specs, metrics};
 
 use super::remote_write::TargetMetrics;
 use crate::cluster::catalogue::ScheduledGroup;
@@ -23,6 +23,8 @@ metrics! {
         /// Timestamps that rule groups skipped, because they took longer than their interval.
         Counter "tributary_rule_group_iterations_missed_total" => pub(super) missed;
     } and {
+        pub(super) queries: Arc<BudgetMetrics>,
+        pub(super) searches: Arc<BudgetMetrics>,
         pub(super) examination_ms: Counter,
         pub(super) groups: Mutex<BTreeMap<Key, GroupMetrics>>,
         pub(super) targets: Mutex<BTreeMap<String, Arc<TargetMetrics>>>,
@@ -77,6 +79,10 @@ pub(super) struct ExaminationMetrics {
 }
 
 impl RuleMetrics {
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        vec![("rule_queries", self.queries.clone()), ("incident_searches", self.searches.clone())]
+    }
+
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
         let mut all = self.read(&[]);
         all.push(SEARCH_SECONDS.of(&[], self.examination_ms.get() as f64 / 1000.0));

@@ -136,7 +136,7 @@ impl TestFile {
             tenant: Tenant::default(),
             stored: None,
             recent: Vec::new(),
-            permits: Arc::new(Permits::new(1)),
+            permits: Arc::new(Permits::new(1, Arc::default())),
             memory: OwnMemory::unlimited(),
             retry_until: Instant::now(),
             slow_queries: Default::default(),

@@ -3,25 +3,23 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until, timeout};
+use tributary_runtime::{Budget, Permit};
 
 /// The number of retries that may begin in each `PACE_INTERVAL`, without those that succeed in it.
 const PACED_RETRIES: usize = 4;
 const PACE_INTERVAL: Duration = Duration::from_millis(400);
 
-const NEVER_CLOSED: &str = "the semaphore is never closed";
-
 /// Keeps the senders that fail from flooding a destination, and from filling its slots.
 pub(super) struct RetryLimits {
-    paced: Semaphore,
-    slow: Semaphore,
+    paced: Budget,
+    slow: Budget,
 }
 
 impl RetryLimits {
     pub(super) fn new(concurrency: usize) -> Self {
         let slow = (concurrency * 3 / 4).max(1);
-        RetryLimits { paced: Semaphore::new(PACED_RETRIES), slow: Semaphore::new(slow) }
+        RetryLimits { paced: Budget::new(PACED_RETRIES), slow: Budget::new(slow) }
     }
 
     /// Runs a retry when the rate limit allows it. A destination that is down gets about ten a
@@ -31,7 +29,7 @@ impl RetryLimits {
         &self,
         retry: impl Future<Output = Result<(), E>>,
     ) -> Result<(), E> {
-        let permit = self.paced.acquire().await.expect(NEVER_CLOSED);
+        let permit = self.paced.acquire(1).await;
         let end = Instant::now() + PACE_INTERVAL;
         let mut retry = pin!(retry);
         let Ok(result) = timeout(PACE_INTERVAL, &mut retry).await else {
@@ -46,7 +44,7 @@ impl RetryLimits {
 
     /// The permit to repeat a request that has failed slowly, such as by a timeout. Such retries
     /// leave a quarter of the slots to the other senders.
-    pub(super) async fn permit_slow(&self) -> SemaphorePermit<'_> {
-        self.slow.acquire().await.expect(NEVER_CLOSED)
+    pub(super) async fn permit_slow(&self) -> Permit {
+        self.slow.acquire(1).await
     }
 }

@@ -9,10 +9,9 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_access::Access;
-use tributary_runtime::{Backoff, Outcome, off_runtime_if_large};
+use tributary_runtime::{Backoff, Outcome, Permit, off_runtime_if_large};
 use tributary_wal::LogError;
 
 use super::messages;
@@ -56,7 +55,7 @@ struct Round {
 }
 
 /// The reader of the last round, with what it has read ahead.
-type KeptReader = Option<(RecordReader, OwnedSemaphorePermit)>;
+type KeptReader = Option<(RecordReader, Permit)>;
 
 #[derive(Default)]
 struct Failure {

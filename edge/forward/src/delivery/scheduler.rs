@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
-use tributary_access::fits_share;
 use tributary_model::Tenant;
-use tributary_runtime::Gauge;
+use tributary_runtime::{Gauge, fits_share};
 
 use super::messages;
 use super::retry_limits::RetryLimits;
@@ -26,7 +25,7 @@ const MIN_COST_BYTES: u64 = 1 << 10;
 /// A destination with a slot for each request that may be in flight.
 ///
 /// A free slot goes to the waiting tenant that has sent the fewest bytes, which is start-time fair
-/// queueing. `FairSlots` would count requests, whose sizes differ by a factor of 1,000.
+/// queueing. A `Budget` of slots would count requests, whose sizes differ by a factor of 1,000.
 ///
 /// A single large round can fill the destination's part of the memory until its request times out.
 /// So the destination has a **reserve** of the same size, from which each tenant that holds no

@@ -1,10 +1,7 @@
 //! Limits how many rounds are read and prepared at once, and so the memory that this takes.
 
-use std::sync::Arc;
-
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tributary_access::{FairSlots, Share, Slot};
 use tributary_model::Tenant;
+use tributary_runtime::{Budget, NamedBudget, Permit, Share};
 
 /// The largest request, with and without compression, that is prepared in a small slot.
 const SMALL_REQUEST_BYTES: usize = 4 << 20;
@@ -15,9 +12,9 @@ const READ_AHEADS: usize = 32;
 /// The slots in which all senders prepare their rounds. Tenants get them by fair queueing, and
 /// large requests have a slot of their own, so they delay no others.
 pub(crate) struct Workspace {
-    small: FairSlots,
-    large: FairSlots,
-    read_aheads: Arc<Semaphore>,
+    small: Budget<Tenant>,
+    large: Budget<Tenant>,
+    read_aheads: Budget,
 }
 
 #[derive(Clone, Copy)]
@@ -29,25 +26,29 @@ pub(super) enum SlotSize {
 impl Default for Workspace {
     fn default() -> Self {
         Workspace {
-            small: FairSlots::new(SMALL_SLOTS),
-            large: FairSlots::new(1),
-            read_aheads: Arc::new(Semaphore::new(READ_AHEADS)),
+            small: Budget::new(SMALL_SLOTS),
+            large: Budget::new(1),
+            read_aheads: Budget::new(READ_AHEADS),
         }
     }
 }
 
 impl Workspace {
-    pub(super) async fn enter(&self, tenant: &Tenant, size: SlotSize) -> Slot {
+    pub(crate) fn budgets(&self) -> [NamedBudget; 2] {
+        [self.small.named("forward_small_rounds"), self.large.named("forward_large_rounds")]
+    }
+
+    pub(super) async fn enter(&self, tenant: &Tenant, size: SlotSize) -> Permit<Tenant> {
         let slots = match size {
             SlotSize::Small => &self.small,
             SlotSize::Large => &self.large,
         };
-        slots.acquire(tenant, Share::All).await
+        slots.acquire_for(tenant, Share::All, 1).await
     }
 
     /// The permit to keep a reader of files between two rounds, if one is free.
-    pub(super) fn keep_read_ahead(&self) -> Option<OwnedSemaphorePermit> {
-        self.read_aheads.clone().try_acquire_owned().ok()
+    pub(super) fn keep_read_ahead(&self) -> Option<Permit> {
+        self.read_aheads.try_acquire(1)
     }
 }
 

@@ -11,11 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tracing::warn;
-use tributary_access::fits_share;
 use tributary_disk::{DiskError, Files};
 use tributary_model::{Signal, Tenant};
 use tributary_receivers::IngestError;
-use tributary_runtime::{Metric, metric_specs};
+use tributary_runtime::{Metric, fits_share, metric_specs};
 use tributary_wal::LogError;
 
 use super::cursor::Cursor;

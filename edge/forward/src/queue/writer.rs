@@ -9,11 +9,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 use tributary_disk::DiskError;
 use tributary_receivers::IngestError;
+use tributary_runtime::Budget;
 use tributary_wal::LogError;
 
 use super::positions::QueuePositions;
@@ -36,7 +37,7 @@ pub(crate) struct Writers {
     queues: Arc<QueueSet>,
     /// The receivers' memory for bodies limits these channels, because each element has a body.
     inboxes: Mutex<BTreeMap<QueueKey, mpsc::UnboundedSender<Append>>>,
-    slots: Semaphore,
+    pub(crate) slots: Budget,
     new_tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
 }
 
@@ -63,7 +64,7 @@ impl Writers {
         queues: Arc<QueueSet>,
         new_tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
     ) -> Arc<Self> {
-        let slots = Semaphore::new(WRITE_SLOTS);
+        let slots = Budget::new(WRITE_SLOTS);
         let writers = Arc::new(Writers { queues, inboxes: Mutex::default(), slots, new_tasks });
         for queue in writers.queues.all() {
             let key = queue.key().clone();
@@ -151,7 +152,7 @@ impl Writer {
             return;
         }
         let slots = bytes.div_ceil(SLOT_BYTES).clamp(1, WRITE_SLOTS / 2);
-        let permit = self.writers.slots.acquire_many(slots as u32).await;
+        let permit = self.writers.slots.acquire(slots).await;
         let entries = Vec::from_iter(admitted.iter().map(|append| &append.addressed));
         let written = queue.append(&entries, queues.segment_bytes(&queue)).await;
         drop(permit);

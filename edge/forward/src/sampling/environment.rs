@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tributary_access::Access;
 use tributary_disk::Files;
 use tributary_proto::DecisionRelay;
 use tributary_receivers::LARGE_BYTES;
-use tributary_runtime::{Clock, Gauge};
+use tributary_runtime::{Budget, Clock, Gauge, Permit};
 
 use super::waiting::Waiting;
 use crate::forwarding_handle::ForwardingHandle;
@@ -33,7 +32,7 @@ pub struct SamplerOptions {
 pub(super) struct Environment {
     pub(super) options: SamplerOptions,
     pub(super) usage: Usage,
-    large_requests: Semaphore,
+    pub(super) large_requests: Budget,
 }
 
 /// The sums over all tenants.
@@ -49,13 +48,13 @@ impl Environment {
         Environment {
             options,
             usage: Usage::default(),
-            large_requests: Semaphore::new(LARGE_REQUESTS),
+            large_requests: Budget::new(LARGE_REQUESTS),
         }
     }
 
     /// Waits until a request of this size may be decompressed and searched for kept spans.
-    pub(super) async fn permit_for(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        if bytes >= LARGE_BYTES { self.large_requests.acquire().await.ok() } else { None }
+    pub(super) async fn permit_for(&self, bytes: usize) -> Option<Permit> {
+        if bytes >= LARGE_BYTES { Some(self.large_requests.acquire(1).await) } else { None }
     }
 
     /// Whether all tenants together use more than this part of a limit, and this one more than its

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_model::{Signal, Tenant, Threshold};
-use tributary_runtime::{Metric, Shutdown, TaskGroup};
+use tributary_runtime::{Metric, NamedBudget, Shutdown, TaskGroup};
 
 use super::environment::{Environment, SamplerOptions};
 use super::record::Decision;
@@ -105,6 +105,14 @@ impl SamplerHandle {
 
     pub fn collect(&self) -> Vec<Metric> {
         self.all().iter().flat_map(|sampler| sampler.collect()).collect()
+    }
+
+    /// Returns the sampler's budgets, once it samples the traces of a tenant.
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        if self.all().is_empty() {
+            return Vec::new();
+        }
+        vec![self.environment.large_requests.named("tail_sampling_large_requests")]
     }
 
     /// The sampler of a tenant, if its traces are sampled here.

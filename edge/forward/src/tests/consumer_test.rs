@@ -244,5 +244,5 @@ async fn forwarded_logs_get_the_attributes_that_they_lack_from_their_pod() {
     let expected = [(NAMESPACE, "own"), (POD_NAME, "cart-1"), (POD_UID, "7")]
         .map(|(key, text)| json!({"key": key, "value": {"stringValue": text}}));
     assert_eq!(json!(resource.unwrap().attributes), json!(expected));
-    assert_eq!(node.consumer.context.metrics.buffered_bytes.get(), 0);
+    assert_eq!(node.consumer.context.metrics.bodies.used.get(), 0);
 }

@@ -101,7 +101,7 @@ impl ExportHandler {
         let access = &self.context.access;
         let tenant = self.authorize(headers)?;
         self.consumer.admit(signal, &tenant)?;
-        let share = access.is_shared(&tenant).then(|| access.account(&tenant).body_bytes.clone());
+        let share = access.is_shared(&tenant).then(|| tenant.clone());
         let is_proxied =
             headers.contains_key("x-forwarded-for") || headers.contains_key("forwarded");
         let sender = if is_proxied { None } else { self.sender };

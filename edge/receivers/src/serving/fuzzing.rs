@@ -52,7 +52,7 @@ pub async fn unpack(
         BodyBudget::new(budget_bytes, budget_bytes, metrics.clone(), MemoryLimits::default());
     let headers = [(CONTENT_ENCODING, HeaderValue::from_static(content_encoding))];
     let mut most_bytes = 0;
-    let mut record_reserved = || most_bytes = metrics.buffered_bytes.get().max(most_bytes);
+    let mut record_reserved = || most_bytes = metrics.bodies.used.get().max(most_bytes);
     let decoding = async {
         let coding = Coding::from_http_headers(&HeaderMap::from_iter(headers))?;
         let mut unpacker = Unpacker::new(coding, limit_bytes, None, &budget)?;
@@ -66,5 +66,5 @@ pub async fn unpack(
         Ok(bytes)
     };
     let body = decoding.await.map_err(|reason: RejectReason| reason.into());
-    Unpacked { body, most_bytes, left_bytes: metrics.buffered_bytes.get() }
+    Unpacked { body, most_bytes, left_bytes: metrics.bodies.used.get() }
 }

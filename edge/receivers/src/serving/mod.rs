@@ -81,7 +81,7 @@ impl Receivers {
 
     /// The permits for processing large bodies. While a test holds all of them, such bodies wait.
     #[cfg(feature = "testing")]
-    pub fn processing_permits(&self) -> Arc<tokio::sync::Semaphore> {
+    pub fn processing_permits(&self) -> tributary_runtime::Budget {
         self.export_handler.budget.processing.clone()
     }
 

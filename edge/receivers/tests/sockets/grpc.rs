@@ -299,7 +299,7 @@ async fn calls_are_unavailable_at_every_stage_while_memory_is_above_its_limit() 
     let edge = EdgeOptions { memory_limits, ..EdgeOptions::default() };
     let gate = Arc::new(Semaphore::new(0));
     let rig = Rig::start_with_edge(small(), edge, Hook::Waits(gate.clone())).await;
-    let held = || rig.metrics().buffered_bytes.get();
+    let held = || rig.metrics().bodies.used.get();
     let refused = |called: &CallResult| {
         assert_eq!(called.code, Some(Code::Unavailable as i32), "{called:?}");
         assert!(called.details.is_some(), "clients retry only with RetryInfo");

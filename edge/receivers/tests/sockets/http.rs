@@ -326,7 +326,7 @@ async fn requests_are_a_503_at_every_stage_while_memory_is_above_its_limit() {
     let edge = EdgeOptions { memory_limits, ..EdgeOptions::default() };
     let gate = Arc::new(Semaphore::new(0));
     let rig = Rig::start_with_edge(small(), edge, Hook::Waits(gate.clone())).await;
-    let held = || rig.metrics().buffered_bytes.get();
+    let held = || rig.metrics().bodies.used.get();
     let refused = |reply: &Reply| {
         assert_refused(reply, 503, Code::Unavailable, PROTOBUF.1);
         assert_eq!(reply.header("retry-after"), Some("2"));
@@ -377,7 +377,7 @@ async fn large_requests_waiting_for_the_journal_do_not_block_others() {
     let sending: Vec<_> = sending.collect();
     until(|| rig.edge_metrics().requests_received.get() == sending.len() as u64).await;
     assert_eq!(
-        rig.metrics().buffered_bytes.get(),
+        rig.metrics().bodies.used.get(),
         0,
         "the bodies were released before the journal sync"
     );
@@ -497,7 +497,7 @@ async fn every_coding_is_accepted_and_rejected_above_the_size_limit() {
         assert_refused(&reply, 400, Code::InvalidArgument, PROTOBUF.1);
     }
     assert_eq!(rig.edge_metrics().spans_accepted.get(), 1500);
-    until(|| rig.metrics().buffered_bytes.get() == 0).await;
+    until(|| rig.metrics().bodies.used.get() == 0).await;
     rig.stop().await;
 }
 
@@ -532,7 +532,7 @@ async fn an_export_in_progress_is_counted_even_if_the_client_disconnects() {
     let mut stream = TcpStream::connect(rig.http).await.unwrap();
     stream.write_all(&head("POST /v1/traces", &[PROTOBUF], body.len())).await.unwrap();
     stream.write_all(&body).await.unwrap();
-    until(|| rig.metrics().buffered_bytes.get() > 0).await;
+    until(|| rig.metrics().bodies.used.get() > 0).await;
     stream.shutdown().await.unwrap();
     // The server closes its side once it has noticed the disconnect and dropped the request's
     // handler.
@@ -580,7 +580,7 @@ async fn an_old_connection_is_closed_after_the_response() {
     );
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(&body).await.unwrap();
-    until(|| rig.metrics().buffered_bytes.get() > 0).await;
+    until(|| rig.metrics().bodies.used.get() > 0).await;
     tokio::time::sleep(Duration::from_millis(60)).await;
     gate.add_permits(1);
     let reply = reply(stream).await;
@@ -679,6 +679,6 @@ async fn whole_requests_that_get_an_error_are_among_the_tenants_rejections() {
     let rejected = access.current_use().remove("default").unwrap().rejected;
     let expected = [("request_invalid".to_owned(), 3), ("request_too_large".to_owned(), 1)];
     assert_eq!(Vec::from_iter(rejected), expected);
-    assert_eq!(rig.metrics().buffered_bytes.get(), 0);
+    assert_eq!(rig.metrics().bodies.used.get(), 0);
     rig.stop().await;
 }

@@ -48,7 +48,7 @@ async fn windows_shrink_as_more_connections_open() {
     assert_eq!(window.stream, 0);
     assert_eq!(window.payload, ((16 << 20) - 65_535_u32).to_be_bytes());
     assert_eq!(rig.metrics().connections.get(), 1);
-    assert_eq!(rig.metrics().flow_control_bytes.get(), 16 << 20);
+    assert_eq!(rig.metrics().flow_control.used.get(), 16 << 20);
 
     let mut others = Vec::new();
     for _ in 0..15 {
@@ -65,7 +65,7 @@ async fn windows_shrink_as_more_connections_open() {
     assert_eq!(settings.setting(INITIAL_WINDOW_SIZE), Some(512 << 10));
     drop((first, others));
     until(|| rig.metrics().connections.get() == 0).await;
-    assert_eq!(rig.metrics().flow_control_bytes.get(), 0);
+    assert_eq!(rig.metrics().flow_control.used.get(), 0);
     rig.stop().await;
 }
 
@@ -80,7 +80,7 @@ async fn the_bytes_of_rejected_calls_shrink_a_grant_too() {
         other.read_until(SETTINGS).await;
         others.push(other);
     }
-    let granted = rig.metrics().flow_control_bytes.get();
+    let granted = rig.metrics().flow_control.used.get();
     // The first connection holds 16 MiB. With six connections, its fair share is a sixth of half
     // the budget.
     let share = (64 << 20) / 12;
@@ -89,7 +89,7 @@ async fn the_bytes_of_rejected_calls_shrink_a_grant_too() {
         let called = soon(first.export(TRACES, &bad)).await;
         assert_eq!(called.code, Some(Code::InvalidArgument as i32));
     }
-    assert_eq!(rig.metrics().flow_control_bytes.get(), granted - (16 << 20) + share);
+    assert_eq!(rig.metrics().flow_control.used.get(), granted - (16 << 20) + share);
     first.hang_up();
     drop(others);
     rig.stop().await;
@@ -100,7 +100,7 @@ async fn an_idle_connection_with_a_large_window_is_closed_for_new_ones() {
     let rig = Rig::start(Options::default()).await;
     let first = Http2Client::connect(rig.grpc).await;
     let mut others = Vec::new();
-    while rig.metrics().flow_control_bytes.get() < 57 << 20 {
+    while rig.metrics().flow_control.used.get() < 57 << 20 {
         others.push(Http2Client::connect(rig.grpc).await);
         tokio::task::yield_now().await;
     }
@@ -215,7 +215,7 @@ async fn a_connection_is_not_evicted_while_an_export_is_in_progress() {
         let reply = send(http, "POST /v1/traces", &protobuf, &message).await;
         reply.status
     });
-    until(|| rig.metrics().buffered_bytes.get() >= both_bytes).await;
+    until(|| rig.metrics().bodies.used.get() >= both_bytes).await;
     let mut newcomer = FrameClient::connect(rig.grpc).await;
     assert!(timeout(300 * MS, newcomer.read()).await.is_err(), "a busy connection was evicted");
     gate.add_permits(2);
@@ -240,7 +240,7 @@ async fn connections_wait_when_the_flow_control_budget_is_used_up() {
     for client in [&mut first, &mut second] {
         assert_eq!(soon(client.export(TRACES, &one_span())).await.code, Some(0));
     }
-    assert_eq!(rig.metrics().flow_control_bytes.get(), 128 << 10);
+    assert_eq!(rig.metrics().flow_control.used.get(), 128 << 10);
     let mut third = FrameClient::connect(rig.grpc).await;
     assert!(timeout(100 * MS, third.read()).await.is_err(), "it was accepted above the budget");
     second.hang_up();
@@ -268,7 +268,7 @@ async fn many_concurrent_calls_of_one_connection_all_succeed() {
         assert_eq!(soon(call.answer()).await.code, Some(0));
     }
     assert_eq!(rig.edge_metrics().spans_accepted.get(), 5050);
-    until(|| rig.metrics().buffered_bytes.get() == 0).await;
+    until(|| rig.metrics().bodies.used.get() == 0).await;
     client.hang_up();
     rig.stop().await;
 }
@@ -308,7 +308,7 @@ async fn an_export_in_progress_is_counted_even_if_the_client_resets_or_disconnec
         };
         let mut call = client.call(path, &[headers]).await;
         call.send(&body, true);
-        until(|| rig.metrics().buffered_bytes.get() > 0).await;
+        until(|| rig.metrics().bodies.used.get() > 0).await;
         call.reset();
         if hangs_up {
             client.hang_up();
@@ -319,7 +319,7 @@ async fn an_export_in_progress_is_counted_even_if_the_client_resets_or_disconnec
             client.hang_up();
         }
         // The server has closed the connection, and only the export is still running.
-        until(|| rig.metrics().flow_control_bytes.get() == 0).await;
+        until(|| rig.metrics().flow_control.used.get() == 0).await;
         assert_eq!(rig.edge_metrics().spans_accepted.get(), before);
         gate.add_permits(1);
         until(|| rig.edge_metrics().spans_accepted.get() == before + 1).await;
@@ -338,7 +338,7 @@ async fn a_panic_is_unavailable_and_the_connection_stays_open() {
         assert!(called.details.is_some(), "{called:?}");
     }
     assert_eq!(rig.metrics().refused_panic.get(), 2);
-    assert_eq!(rig.metrics().buffered_bytes.get(), 0);
+    assert_eq!(rig.metrics().bodies.used.get(), 0);
     client.hang_up();
     rig.stop().await;
 }
@@ -531,7 +531,7 @@ async fn connections_that_are_silent_or_not_http_are_closed() {
     }
     until(|| rig.metrics().connections.get() == 0).await;
     let metrics = rig.metrics();
-    assert_eq!(metrics.flow_control_bytes.get(), 0);
+    assert_eq!(metrics.flow_control.used.get(), 0);
     assert_eq!(metrics.connections_ended_not_http.get(), 1);
     assert_eq!(metrics.connections_ended_header_timeout.get(), 6);
     rig.stop().await;
@@ -562,7 +562,7 @@ async fn shutdown_finishes_exports_in_progress_and_closes_idle_connections() {
     let idle = Http2Client::connect(rig.grpc).await;
     let mut call = client.call(TRACES, &[]).await;
     call.send(&one_span(), true);
-    until(|| rig.metrics().buffered_bytes.get() > 0).await;
+    until(|| rig.metrics().bodies.used.get() > 0).await;
     let at = rig.grpc;
     let stopping = tokio::spawn(rig.stop());
     soon(idle.ended()).await.unwrap();

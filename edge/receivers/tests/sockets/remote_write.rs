@@ -42,7 +42,7 @@ async fn both_paths_take_both_versions_over_http_1_and_2() {
         }
         assert_eq!(send(rig.http, &format!("GET {path}"), &[], b"").await.status, 405);
     }
-    assert_eq!(rig.metrics().buffered_bytes.get(), 0);
+    assert_eq!(rig.metrics().bodies.used.get(), 0);
     rig.stop().await;
 }
 
@@ -87,6 +87,6 @@ async fn a_small_body_that_can_never_be_decoded_within_the_budget_gets_a_permane
     let reply = write(&rig, &bomb, Version::Two).await;
     assert_eq!(reply.status, 413);
     assert!(String::from_utf8_lossy(&reply.body).contains("lower max_samples_per_send"));
-    assert_eq!(rig.metrics().buffered_bytes.get(), 0);
+    assert_eq!(rig.metrics().bodies.used.get(), 0);
     rig.stop().await;
 }

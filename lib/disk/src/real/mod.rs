@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use engine::Engine;
 use options::Reads;
 pub use options::{BlockingRead, CheckRead, Options};
+use tributary_runtime::NamedBudget;
 
 use super::{ColumnFamilies, Disk, DiskError, ErrorKind, Result};
 
@@ -62,6 +63,10 @@ impl RealDisk {
     /// The memory of the rows that RocksDB has not flushed yet, in bytes.
     pub fn write_buffer_bytes(&self) -> usize {
         self.engine.buffers.get_usage()
+    }
+
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        vec![self.engine.reads.running.named("disk_reads")]
     }
 
     /// The absolute path of a path on this disk.
@@ -124,7 +129,7 @@ async fn run_read<T: Send + 'static>(
     read: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let (send, receive) = std::sync::mpsc::channel();
-    let permit = reads.running.clone().acquire_owned().await;
+    let permit = reads.running.acquire(1).await;
     let wrapped = (reads.wrap)(Box::new(move || {
         let _permit = permit;
         // The receiver is there until the read has ended.

@@ -1,8 +1,6 @@
 //! The settings of the real disk, and the limit on its concurrent reads.
 
-use std::sync::Arc;
-
-use tokio::sync::Semaphore;
+use tributary_runtime::Budget;
 
 /// Options that apply to all databases of a disk together.
 #[derive(Clone, Copy, Debug)]
@@ -49,9 +47,9 @@ pub type CheckRead = fn(usize) -> Result<(), String>;
 pub(super) struct Reads {
     pub(super) wrap: fn(BlockingRead) -> BlockingRead,
     pub(super) check: CheckRead,
-    /// One permit for each read that may run. A query of many shards would otherwise take all
+    /// One slot for each read that may run. A query of many shards would otherwise take all
     /// blocking threads, and hold up the syncs of the log.
-    pub(super) running: Arc<Semaphore>,
+    pub(super) running: Budget,
 }
 
 impl Reads {
@@ -60,7 +58,7 @@ impl Reads {
         Reads {
             wrap: options.wrap_read,
             check: options.check_read,
-            running: Arc::new(Semaphore::new(READS_PER_PROCESSOR * processors)),
+            running: Budget::new(READS_PER_PROCESSOR * processors),
         }
     }
 }

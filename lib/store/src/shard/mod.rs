@@ -66,4 +66,3 @@ pub use task::proposer::Consensus;
 pub(crate) use task::proposer::Proposer;
 pub use task::published_view::ShardFailure;
 pub use task::replica::{Replica, ReplicaState};
-pub use task::writer_permits::WriterPermits;

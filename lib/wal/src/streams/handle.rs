@@ -1,9 +1,8 @@
 //! The handle with which tasks write to streams.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
+use tributary_runtime::{Budget, NamedBudget, Permit};
 
 use super::staging::RECORD_BYTES;
 use super::{Index, MetadataKey, Result, StreamError, StreamId, StreamOp, StreamReader};
@@ -15,9 +14,8 @@ const OP_BYTES: usize = 256;
 pub struct StreamsHandle {
     pub(super) requests: mpsc::UnboundedSender<StreamRequest>,
     pub(super) compactions: mpsc::Sender<oneshot::Sender<Result<()>>>,
-    /// The free bytes of the queue. Each request holds its share, which bounds the channel.
-    pub(super) queue_capacity: Arc<Semaphore>,
-    pub(super) queue_bytes: usize,
+    /// The bytes of the queue. Each request holds its share, which bounds the channel.
+    pub(super) queue_bytes: Budget,
     pub(super) reader: StreamReader,
 }
 
@@ -28,7 +26,7 @@ pub(super) struct StreamRequest {
     /// The request's share of the queue. A lazy operation returns it as soon as it is taken from
     /// the queue: it may stay unwritten until another operation needs a sync, and that one may be
     /// waiting for the whole queue.
-    pub(super) _permit: Option<OwnedSemaphorePermit>,
+    pub(super) _permit: Option<Permit>,
 }
 
 impl StreamRequest {
@@ -56,6 +54,10 @@ impl Ack {
 impl StreamsHandle {
     pub fn reader(&self) -> &StreamReader {
         &self.reader
+    }
+
+    pub fn budget(&self) -> NamedBudget {
+        self.queue_bytes.named("raft_log_queue_bytes")
     }
 
     /// Waits for space in the queue, and adds the operation after all earlier ones. A writer may
@@ -123,9 +125,7 @@ impl StreamsHandle {
 
     async fn send(&self, op: StreamOp, answer: Option<oneshot::Sender<Result<()>>>) -> Result<()> {
         // An operation that is larger than the queue waits until the queue is empty.
-        let permits = op_bytes(&op).min(self.queue_bytes) as u32;
-        let queue_capacity = Arc::clone(&self.queue_capacity).acquire_many_owned(permits).await;
-        let _permit = Some(queue_capacity.map_err(|_| StreamError::Stopped)?);
+        let _permit = Some(self.queue_bytes.acquire(op_bytes(&op)).await);
         let request = StreamRequest { op, answer, _permit };
         self.requests.send(request).map_err(|_| StreamError::Stopped)
     }

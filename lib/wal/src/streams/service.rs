@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
-use tributary_runtime::{Histogram, Shutdown};
+use tributary_runtime::{Budget, Histogram, Shutdown};
 
 use super::handle::StreamRequest;
 use super::{Options, Recovered, Result, StreamError, Streams, StreamsHandle};
@@ -26,7 +26,6 @@ pub struct StreamsService {
     streams: Streams,
     requests: mpsc::UnboundedReceiver<StreamRequest>,
     compactions: mpsc::Receiver<oneshot::Sender<Result<()>>>,
-    queue_capacity: Arc<Semaphore>,
     batch_bytes: usize,
     /// Operations that were taken from the queue but not written yet, in order.
     waiting: Vec<StreamRequest>,
@@ -41,20 +40,16 @@ impl StreamsService {
         dir: impl Into<String>,
         options: Options,
     ) -> Result<(StreamsService, StreamsHandle, Recovered)> {
-        // The semaphore counts its permits in 32 bits.
-        if u32::try_from(options.queue_bytes).is_err() || options.queue_bytes == 0 {
-            return Err(StreamError::Unfit { what: "queue_bytes is not between 1 and 4294967295" });
+        if options.queue_bytes == 0 {
+            return Err(StreamError::Unfit { what: "queue_bytes is 0" });
         }
         let (streams, recovered) = Streams::open(files, dir, options).await?;
         let (sender, requests) = mpsc::unbounded_channel();
         let (compactions_in, compactions) = mpsc::channel(1);
-        let queue_capacity = Arc::new(Semaphore::new(options.queue_bytes));
-        let queue_bytes = options.queue_bytes;
         let handle = StreamsHandle {
             requests: sender,
             compactions: compactions_in,
-            queue_capacity: Arc::clone(&queue_capacity),
-            queue_bytes,
+            queue_bytes: Budget::new(options.queue_bytes),
             reader: streams.reader(),
         };
         let segment_bytes = usize::try_from(options.segment_bytes).unwrap_or(usize::MAX);
@@ -62,7 +57,6 @@ impl StreamsService {
             streams,
             requests,
             compactions,
-            queue_capacity,
             batch_bytes: BATCH_BYTES.min(segment_bytes),
             waiting: Vec::new(),
             next_copy: Instant::now(),
@@ -98,7 +92,6 @@ impl StreamsService {
                 self.write_all().await;
             }
         }
-        self.queue_capacity.close();
         self.requests.close();
         while self.requests.recv_many(&mut self.waiting, BATCH_OPS).await > 0 {}
         self.write_all().await;

@@ -135,7 +135,7 @@ impl Findings {
 }
 
 fn uncharged_bytes() -> usize {
-    let of_bodies = RECEIVERS.get().map_or(0, |metrics| metrics.buffered_bytes.get() as usize);
+    let of_bodies = RECEIVERS.get().map_or(0, |metrics| metrics.bodies.used.get() as usize);
     allocated_bytes().saturating_sub(queries_bytes() + of_bodies)
 }
 

@@ -60,13 +60,13 @@ async fn the_size_of_the_parts_does_not_change_the_decoded_body() {
             let parts: Vec<&[u8]> = packed.chunks(size).collect();
             let decoded = unpacked(coding, &parts, &budget).await.unwrap();
             assert!(decoded.bytes == body, "{coding:?} in parts of {size}");
-            assert_eq!(metrics.buffered_bytes.get(), decoded.permit.bytes() as u64);
+            assert_eq!(metrics.bodies.used.get(), decoded.permit.bytes() as u64);
         }
     }
     let parts: Vec<&[u8]> = body.chunks(999).collect();
     assert!(unpacked(Coding::Identity, &parts, &budget).await.unwrap().bytes == body);
     assert_eq!(budget.free_bytes(), 8 * LIMIT, "every permit was released");
-    assert_eq!(metrics.buffered_bytes.get(), 0);
+    assert_eq!(metrics.bodies.used.get(), 0);
 }
 
 #[tokio::test]

@@ -21,9 +21,10 @@ use http::{HeaderMap, Response, StatusCode};
 use reservation::BodyReservation;
 use response::{Refusal, outcome_response};
 use tokio::time::timeout;
-use tributary_access::{FairSlots, Share, tenant_in};
+use tributary_access::tenant_in;
 use tributary_model::{Limit, Tenant};
 use tributary_prometheus::IMPORT_HEADER;
+use tributary_runtime::{Budget, Share};
 
 use super::body::{Body, Coding, DecodedBody, Unpacker};
 use super::http::DISCARD_TIMEOUT;
@@ -55,7 +56,7 @@ pub struct WriteHandler {
     /// The maximum size of a body as it is sent, in bytes.
     body_bytes: usize,
     read_timeout: Duration,
-    api_requests: FairSlots,
+    api_requests: Budget<Tenant>,
     metrics: Arc<RemoteWriteMetrics>,
 }
 
@@ -82,7 +83,7 @@ impl WriteHandler {
             budget,
             body_bytes: options.limits.request_bytes.min(Limit::WRITE_BYTES.allowed),
             read_timeout: options.timeouts.read,
-            api_requests: FairSlots::new(usize::MAX),
+            api_requests: Budget::new(usize::MAX),
             metrics: Arc::default(),
         }
     }
@@ -100,8 +101,8 @@ impl WriteHandler {
         declared_len: Option<u64>,
         parts: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
     ) -> Response<Bytes> {
-        let Some(_slot) = self.api_requests.try_acquire(&tenant, Share::AtMost(MAX_API_REQUESTS))
-        else {
+        let share = Share::AtMost(MAX_API_REQUESTS);
+        let Some(_slot) = self.api_requests.try_acquire_for(&tenant, share, 1) else {
             let message =
                 format!("{MAX_API_REQUESTS} requests of this tenant are in progress; try again");
             return self.refuse(&tenant, &Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message));
@@ -171,7 +172,7 @@ impl WriteHandler {
         }
         let access = &self.context.access;
         let tenant = &request.tenant;
-        let share = access.is_shared(tenant).then(|| access.account(tenant).body_bytes.clone());
+        let share = access.is_shared(tenant).then(|| tenant.clone());
         let budget = self.budget.with_share(share);
         let declared_len = request.declared_len.map(|bytes| bytes as usize);
         let mut unpacker = Unpacker::new(Coding::Identity, limit_bytes, declared_len, &budget)?;

@@ -3,10 +3,9 @@
 //! A call holds some kilobytes before the first byte of its body has arrived. With a limit only for
 //! each connection, calls that never send a body would fill the memory of an edge.
 
-use std::sync::Arc;
+use tributary_runtime::{Budget, Permit};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
+use crate::metrics::ReceiverMetrics;
 use crate::serving::options::Limits;
 
 /// The exports that each connection can have whatever the others do. The Collector's exporter makes
@@ -19,41 +18,38 @@ const MAX_OTHER_CALLS: usize = 10;
 #[derive(Clone)]
 pub(super) struct CallLimiter {
     pub(super) limits: Limits,
-    shared: Arc<Semaphore>,
+    shared: Budget,
 }
 
 /// The calls of one connection.
 pub(super) struct ConnectionCalls {
-    guaranteed: Arc<Semaphore>,
-    shared: Arc<Semaphore>,
-    other: Arc<Semaphore>,
+    guaranteed: Budget,
+    shared: Budget,
+    other: Budget,
 }
 
-/// Counts a call against its limit until it is dropped.
-pub(super) type CallPermit = OwnedSemaphorePermit;
-
 impl CallLimiter {
-    pub(super) fn new(limits: Limits) -> Self {
-        CallLimiter { limits, shared: Arc::new(Semaphore::new(limits.shared_calls)) }
+    pub(super) fn new(limits: Limits, metrics: &ReceiverMetrics) -> Self {
+        let shared = Budget::with_metrics(limits.shared_calls, metrics.shared_calls.clone());
+        CallLimiter { limits, shared }
     }
 
     pub(super) fn connect(self) -> ConnectionCalls {
         ConnectionCalls {
-            guaranteed: Arc::new(Semaphore::new(GUARANTEED_EXPORTS)),
+            guaranteed: Budget::new(GUARANTEED_EXPORTS),
             shared: self.shared,
-            other: Arc::new(Semaphore::new(MAX_OTHER_CALLS)),
+            other: Budget::new(MAX_OTHER_CALLS),
         }
     }
 }
 
 impl ConnectionCalls {
     /// Admits another call, if there is capacity for it.
-    pub(super) fn admit(&self, is_export: bool) -> Option<CallPermit> {
-        let take = |calls: &Arc<Semaphore>| calls.clone().try_acquire_owned().ok();
+    pub(super) fn admit(&self, is_export: bool) -> Option<Permit> {
         if is_export {
-            take(&self.guaranteed).or_else(|| take(&self.shared))
+            self.guaranteed.try_acquire(1).or_else(|| self.shared.try_acquire(1))
         } else {
-            take(&self.other)
+            self.other.try_acquire(1)
         }
     }
 }

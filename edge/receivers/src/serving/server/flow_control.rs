@@ -12,7 +12,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
+use tributary_runtime::{Budget, Permit};
 
 use crate::metrics::ReceiverMetrics;
 use crate::serving::options::MIN_FLOW_CONTROL_BYTES as MIN_GRANT_BYTES;
@@ -24,26 +25,20 @@ const MIN_FRAME_BYTES: usize = 16 << 10;
 const MIN_HTTP2_WINDOW_BYTES: usize = (1 << 16) - 1;
 
 pub(crate) struct FlowControlBudget {
-    free: Arc<Semaphore>,
-    budget_bytes: usize,
+    bytes: Budget,
     /// The number of open HTTP/2 connections.
     open: AtomicUsize,
     short: watch::Sender<bool>,
-    metrics: Arc<ReceiverMetrics>,
 }
 
 impl FlowControlBudget {
     /// A budget below the smallest grant is raised to it. Otherwise no client could connect.
     pub(crate) fn new(budget_bytes: usize, metrics: Arc<ReceiverMetrics>) -> Arc<Self> {
-        let budget_bytes = budget_bytes.clamp(MIN_GRANT_BYTES, Semaphore::MAX_PERMITS);
-        let free = Arc::new(Semaphore::new(budget_bytes));
-        let short = watch::Sender::new(false);
+        let capacity = budget_bytes.max(MIN_GRANT_BYTES);
         Arc::new(FlowControlBudget {
-            free,
-            budget_bytes,
+            bytes: Budget::with_metrics(capacity, metrics.flow_control.clone()),
             open: AtomicUsize::new(0),
-            short,
-            metrics,
+            short: watch::Sender::new(false),
         })
     }
 
@@ -51,12 +46,10 @@ impl FlowControlBudget {
     pub(crate) async fn admit(self: &Arc<Self>) -> FlowControlGrant {
         // Idle connections learn of the shortage before the new one has to wait.
         self.update_shortage(MIN_GRANT_BYTES);
-        let acquiring = self.free.clone().acquire_many_owned(MIN_GRANT_BYTES as u32);
-        let permits = acquiring.await.expect("the semaphore is never closed");
-        self.metrics.flow_control_bytes.add(MIN_GRANT_BYTES as u64);
+        let permit = self.bytes.acquire(MIN_GRANT_BYTES).await;
         FlowControlGrant {
             budget: self.clone(),
-            permits,
+            permit,
             target_bytes: MIN_GRANT_BYTES,
             min_target_bytes: MIN_GRANT_BYTES,
             is_open: false,
@@ -65,14 +58,14 @@ impl FlowControlBudget {
 
     fn fair_share_bytes(&self) -> usize {
         let open = self.open.load(Ordering::Relaxed).max(1);
-        (self.budget_bytes / (2 * open)).clamp(MIN_GRANT_BYTES, MAX_GRANT_BYTES)
+        (self.bytes.capacity() / (2 * open)).clamp(MIN_GRANT_BYTES, MAX_GRANT_BYTES)
     }
 
     /// Updates `short`, as if another `wanted` bytes were already taken.
     fn update_shortage(&self, wanted: usize) {
-        let free = self.free.available_permits().saturating_sub(wanted);
+        let free = self.bytes.free().saturating_sub(wanted);
         self.short.send_if_modified(|short| {
-            let is_short = free < self.budget_bytes / if *short { 4 } else { 8 };
+            let is_short = free < self.bytes.capacity() / if *short { 4 } else { 8 };
             std::mem::replace(short, is_short) != is_short
         });
     }
@@ -81,9 +74,8 @@ impl FlowControlBudget {
 /// The bytes granted to one connection. Released when it is dropped.
 pub(crate) struct FlowControlGrant {
     budget: Arc<FlowControlBudget>,
-    /// One permit for each byte that the client may still send, or that has been received and not
-    /// released yet.
-    permits: OwnedSemaphorePermit,
+    /// The bytes that the client may still send, or that have been received and not released yet.
+    permit: Permit,
     /// The size to which the window is renewed.
     target_bytes: usize,
     /// The minimum of `target_bytes`: the smallest grant, or one frame.
@@ -119,16 +111,16 @@ impl FlowControlWindow {
 impl FlowControlGrant {
     /// Reduces the grant to the read buffer of an HTTP/1 connection, which has no windows.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
-        self.release(self.permits.num_permits().saturating_sub(bytes));
+        self.release(self.permit.amount().saturating_sub(bytes));
     }
 
     /// Grows the grant to the fair share, for a new HTTP/2 connection.
     pub(crate) fn open_http2(&mut self) -> ConnectionSettings {
         self.is_open = true;
         self.budget.open.fetch_add(1, Ordering::Relaxed);
-        let free = self.budget.free.available_permits() + self.permits.num_permits();
+        let free = self.budget.bytes.free() + self.permit.amount();
         self.grow_to(self.budget.fair_share_bytes().min(free / 4));
-        self.target_bytes = self.permits.num_permits();
+        self.target_bytes = self.permit.amount();
         let frame = (self.target_bytes / 16).max(MIN_FRAME_BYTES);
         self.min_target_bytes = frame.max(MIN_GRANT_BYTES);
         ConnectionSettings { window: FlowControlWindow::of(self.target_bytes), frame: frame as u32 }
@@ -139,7 +131,7 @@ impl FlowControlGrant {
     /// the client: each change costs frames, so only if the size halves or doubles, or if it
     /// shrinks while the budget is short.
     pub(crate) fn adjust(&mut self, released: usize) -> Option<FlowControlWindow> {
-        let granted = self.permits.num_permits();
+        let granted = self.permit.amount();
         if granted > self.target_bytes {
             self.release(released.min(granted - self.target_bytes));
         }
@@ -150,9 +142,9 @@ impl FlowControlGrant {
             return Some(FlowControlWindow::of(share));
         }
         if share >= 2 * self.target_bytes {
-            let free = self.budget.free.available_permits();
-            self.grow_to(share.min(self.permits.num_permits() + free / 4));
-            let reached = share.min(self.permits.num_permits());
+            let free = self.budget.bytes.free();
+            self.grow_to(share.min(self.permit.amount() + free / 4));
+            let reached = share.min(self.permit.amount());
             if reached >= 2 * self.target_bytes {
                 self.target_bytes = reached;
                 return Some(FlowControlWindow::of(reached));
@@ -165,7 +157,7 @@ impl FlowControlGrant {
     /// connection can return it only by closing.
     pub(crate) fn is_over_share(&self) -> bool {
         let fair = 2 * self.budget.fair_share_bytes().max(self.min_target_bytes);
-        *self.budget.short.borrow() && self.permits.num_permits() > fair
+        *self.budget.short.borrow() && self.permit.amount() > fair
     }
 
     pub(crate) fn short(&self) -> watch::Receiver<bool> {
@@ -174,28 +166,20 @@ impl FlowControlGrant {
 
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
-        self.permits.num_permits()
+        self.permit.amount()
     }
 
     /// Grows the grant to `wanted` bytes in total, if they are free.
     fn grow_to(&mut self, wanted: usize) {
-        let more = wanted.saturating_sub(self.permits.num_permits()) as u32;
-        if more == 0 {
-            return;
-        }
-        if let Ok(permits) = self.budget.free.clone().try_acquire_many_owned(more) {
-            self.permits.merge(permits);
-            self.budget.metrics.flow_control_bytes.add(more.into());
+        let more = wanted.saturating_sub(self.permit.amount());
+        if more > 0 && self.permit.try_grow(more) {
             self.budget.update_shortage(0);
         }
     }
 
     fn release(&mut self, bytes: usize) {
-        if let Some(permits) = self.permits.split(bytes)
-            && bytes > 0
-        {
-            drop(permits);
-            self.budget.metrics.flow_control_bytes.sub(bytes as u64);
+        if bytes > 0 {
+            self.permit.shrink(bytes);
             self.budget.update_shortage(0);
         }
     }
@@ -206,7 +190,7 @@ impl Drop for FlowControlGrant {
         if self.is_open {
             self.budget.open.fetch_sub(1, Ordering::Relaxed);
         }
-        self.release(self.permits.num_permits());
+        self.release(self.permit.amount());
     }
 }
 

@@ -29,7 +29,8 @@ fn a_single_connection_gets_the_largest_windows() {
 
 #[test]
 fn grants_never_exceed_the_budget_and_shrink_as_connections_grow() {
-    let budget = budget(BUDGET);
+    let metrics = Arc::<ReceiverMetrics>::default();
+    let budget = FlowControlBudget::new(BUDGET, metrics.clone());
     let mut grants: Vec<FlowControlGrant> = Vec::new();
     let mut last = usize::MAX;
     while let Some(mut grant) = budget.admit().now_or_never() {
@@ -39,12 +40,12 @@ fn grants_never_exceed_the_budget_and_shrink_as_connections_grow() {
         grants.push(grant);
         let granted: usize = grants.iter().map(FlowControlGrant::bytes).sum();
         assert!(granted <= BUDGET, "{granted}");
-        assert_eq!(budget.metrics.flow_control_bytes.get(), granted as u64);
+        assert_eq!(metrics.flow_control.used.get(), granted as u64);
     }
     assert_eq!(last, MIN_GRANT_BYTES);
     drop(grants);
-    assert_eq!(budget.metrics.flow_control_bytes.get(), 0);
-    assert_eq!(budget.free.available_permits(), BUDGET);
+    assert_eq!(metrics.flow_control.used.get(), 0);
+    assert_eq!(budget.bytes.free(), BUDGET);
 }
 
 #[test]
@@ -95,9 +96,9 @@ fn a_connection_with_a_large_window_is_over_its_share_while_the_budget_is_short(
     }
     assert!(first.is_over_share());
     assert!(!others.last().unwrap().is_over_share());
-    let before = budget.free.available_permits();
+    let before = budget.bytes.free();
     drop(first);
-    assert_eq!(budget.free.available_permits(), before + (16 << 20));
+    assert_eq!(budget.bytes.free(), before + (16 << 20));
     assert!(!*budget.short.borrow());
 }
 

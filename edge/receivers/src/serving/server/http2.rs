@@ -29,8 +29,9 @@ use http::Request;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 use tributary_access::ConnectionSlot;
+use tributary_runtime::Permit;
 
-use super::call_limiter::{CallLimiter, CallPermit};
+use super::call_limiter::CallLimiter;
 use super::flow_control::{FlowControlGrant, FlowControlWindow};
 use super::head::trim_head;
 use super::port::Port;
@@ -134,7 +135,7 @@ async fn call(
     service: Arc<Service>,
     mut request: Request<Body>,
     respond: SendResponse<Bytes>,
-    permit: Option<CallPermit>,
+    permit: Option<Permit>,
 ) -> CallOutcome {
     if permit.is_none() {
         request.body_mut().refuse();

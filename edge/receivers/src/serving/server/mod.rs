@@ -52,7 +52,7 @@ pub(crate) async fn serve(listeners: Listeners, options: Options, service: Servi
         port: Port::Grpc,
         service,
         flow_control: FlowControlBudget::new(limits.flow_control_bytes, metrics.clone()),
-        calls: CallLimiter::new(limits),
+        calls: CallLimiter::new(limits, &metrics),
         scheduler: Scheduler::for_this_runtime(),
         metrics,
         jitter_hasher: RandomState::new(),

@@ -14,7 +14,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -33,8 +33,8 @@ use tributary_receivers::serving::{Listeners, Options, Receivers, WriteHandler};
 use tributary_receivers::{
     Consumer, ExportRequest, IngestError, MemoryLimits, Prepared, ReceiverMetrics,
 };
-use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
+use tributary_runtime::{Budget, Permit, Shutdown};
 use tributary_store::Options as StoreOptions;
 use tributary_traffic::otlp::{self, trace_request, without_resource};
 
@@ -105,7 +105,7 @@ pub(crate) struct Rig {
     edge: Option<Edge>,
     stop: watch::Sender<bool>,
     receivers: JoinHandle<()>,
-    processing: Arc<Semaphore>,
+    processing: Budget,
     stop_others: watch::Sender<bool>,
     others: Vec<JoinHandle<()>>,
 }
@@ -188,8 +188,8 @@ impl Rig {
     }
 
     /// Takes all processing permits. While they are held, large bodies wait.
-    pub(crate) fn take_all_processing_permits(&self) -> Vec<OwnedSemaphorePermit> {
-        iter::from_fn(|| self.processing.clone().try_acquire_owned().ok()).collect()
+    pub(crate) fn take_all_processing_permits(&self) -> Vec<Permit> {
+        iter::from_fn(|| self.processing.try_acquire(1)).collect()
     }
 
     /// Drops the edge: requests in its queue fail, and so do later ones.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
+use tributary_runtime::Budget;
 
 use super::published_view::PublishedView;
 use crate::metrics::StoreMetrics;
@@ -10,7 +11,6 @@ use crate::shard::model::options::ShardOptions;
 use crate::shard::task::proposer::Consensus;
 use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::ShardRequest;
-use crate::shard::task::writer_permits::WriterPermits;
 
 /// The state that both an open and a closed shard need.
 pub(crate) struct Context {
@@ -18,7 +18,8 @@ pub(crate) struct Context {
     pub(crate) requests: mpsc::Receiver<ShardRequest>,
     pub(crate) published: watch::Sender<PublishedView>,
     pub(crate) replica: watch::Sender<Option<ReplicaState>>,
-    pub(crate) permits: WriterPermits,
+    /// Limits how many writers of the store work at one time.
+    pub(crate) permits: Budget,
     pub(crate) metrics: Arc<StoreMetrics>,
     pub(crate) consensus: Arc<dyn Consensus>,
 }

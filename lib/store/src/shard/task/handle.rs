@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tributary_model::{GroupId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
+use tributary_runtime::{Budget, NamedBudget};
 
 use crate::command::TimestampedCommand;
 use crate::delete::DeleteRequest;
@@ -15,7 +16,6 @@ use crate::shard::model::view::View;
 use crate::shard::task::published_view::{PublishedView, ShardFailure};
 use crate::shard::task::request::{
     ExportRequest, MAX_REQUESTS, Proposal, ProposerRequest, ShardRequest, ask, payload_bytes,
-    stopped,
 };
 
 /// Most memory that queued commands of one shard may take, in bytes. A larger command is queued
@@ -28,7 +28,7 @@ pub struct ShardHandle {
     shard: ShardId,
     proposals: mpsc::Sender<ProposerRequest>,
     requests: mpsc::Sender<ShardRequest>,
-    queue_bytes: Arc<Semaphore>,
+    queue_bytes: Budget,
     published: watch::Receiver<PublishedView>,
 }
 
@@ -39,12 +39,16 @@ impl ShardHandle {
     ) -> (Self, mpsc::Receiver<ProposerRequest>, mpsc::Receiver<ShardRequest>) {
         let (proposals, proposed) = mpsc::channel(MAX_REQUESTS);
         let (requests, received) = mpsc::channel(MAX_REQUESTS);
-        let queue_bytes = Arc::new(Semaphore::new(MAX_QUEUE_BYTES));
+        let queue_bytes = Budget::new(MAX_QUEUE_BYTES);
         (ShardHandle { shard, proposals, requests, queue_bytes, published }, proposed, received)
     }
 
     pub(crate) fn published(&self) -> &watch::Receiver<PublishedView> {
         &self.published
+    }
+
+    pub(crate) fn budget(&self) -> NamedBudget {
+        self.queue_bytes.named("shard_queue_bytes")
     }
 
     /// Whether the node has a replica of the shard.
@@ -60,13 +64,7 @@ impl ShardHandle {
     /// withdraw the command.
     pub(crate) async fn propose(&self, command: TimestampedCommand) -> Result<Ack, ProposeError> {
         let bytes = COMMAND_BYTES + payload_bytes(&command.command);
-        let permits = bytes.min(MAX_QUEUE_BYTES) as u32;
-        let _queue_permit = self
-            .queue_bytes
-            .clone()
-            .acquire_many_owned(permits)
-            .await
-            .map_err(|_| stopped(self.shard))?;
+        let _queue_permit = self.queue_bytes.acquire(bytes).await;
         self.ask(|answer| ProposerRequest::Proposal(Proposal { command, answer, _queue_permit }))
             .await?
     }

@@ -11,6 +11,5 @@ pub(crate) mod replica;
 pub(crate) mod request;
 mod service;
 pub(crate) mod shard_storage;
-pub(crate) mod writer_permits;
 mod writer_slot;
 mod writing;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
 use tributary_disk::Disk;
-use tributary_runtime::Shutdown;
+use tributary_runtime::{Budget, Shutdown};
 use tributary_wal::streams::StreamsHandle;
 
 use crate::metrics::StoreMetrics;
@@ -17,7 +17,6 @@ use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::ProposerRequest;
 use crate::shard::task::service::ShardService;
 use crate::shard::task::shard_storage::ShardStorage;
-use crate::shard::task::writer_permits::WriterPermits;
 
 /// A shard of a store: open, or closed because it is absent or has failed.
 pub(crate) enum Shard {
@@ -41,7 +40,7 @@ impl Shard {
         streams: StreamsHandle,
         options: ShardOptions,
         may_create: bool,
-        permits: WriterPermits,
+        permits: Budget,
         metrics: Arc<StoreMetrics>,
         consensus: Arc<dyn Consensus>,
     ) -> (Shard, ShardChannels) {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tributary_model::{GroupId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
+use tributary_runtime::Permit;
 use tributary_wal::Index;
 use tributary_wal::streams::{MetadataKey, StreamId};
 
@@ -28,7 +29,7 @@ pub(crate) enum ProposerRequest {
 pub(crate) struct Proposal {
     pub(crate) command: TimestampedCommand,
     pub(crate) answer: oneshot::Sender<Result<Ack, ProposeError>>,
-    pub(crate) _queue_permit: OwnedSemaphorePermit,
+    pub(crate) _queue_permit: Permit,
 }
 
 pub(crate) enum ShardRequest {
@@ -100,6 +101,6 @@ pub(crate) async fn ask<R, T>(
     answered.await.map_err(|_| stopped(shard))
 }
 
-pub(crate) fn stopped(shard: ShardId) -> ProposeError {
+fn stopped(shard: ShardId) -> ProposeError {
     ProposeError::Unavailable { shard, reason: "the store has stopped".into() }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{Instrument, debug_span, error};
 use tributary_disk::{DiskError, ErrorKind};
 use tributary_proto::ProposeError;
-use tributary_runtime::{Backoff, Gauge, Shutdown, off_runtime_if_large};
+use tributary_runtime::{Backoff, Budget, Gauge, Shutdown, off_runtime_if_large};
 use tributary_wal::Index;
 use tributary_wal::streams::{StreamError, StreamId};
 use xxhash_rust::xxh3::xxh3_64;
@@ -37,7 +37,6 @@ use crate::shard::task::published_view::PublishedView;
 use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
-use crate::shard::task::writer_permits::WriterPermits;
 use crate::shard::task::writer_slot::{
     CheckpointWaiter, MAX_BACKOFF, REOPEN_BACKOFF, RETRY_BACKOFF, WriterSlot,
 };
@@ -89,7 +88,7 @@ pub(crate) struct ShardService {
     requests: mpsc::Receiver<ShardRequest>,
     pub(crate) published: watch::Sender<PublishedView>,
     pub(crate) replica: watch::Sender<Option<ReplicaState>>,
-    pub(crate) permits: WriterPermits,
+    pub(crate) permits: Budget,
     pub(crate) metrics: Arc<StoreMetrics>,
     consensus: Arc<dyn Consensus>,
 }

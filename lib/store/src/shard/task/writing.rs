@@ -100,7 +100,8 @@ impl ShardService {
         let permits = self.permits.clone();
         self.send_writer(|mut writer| async move {
             // RocksDB frees space in its own thread, so no permit is needed.
-            let _permit = if writer.is_collecting() { None } else { Some(permits.acquire().await) };
+            let _permit =
+                if writer.is_collecting() { None } else { Some(permits.acquire(1).await) };
             let done = isolated(writer.compact()).await;
             (writer, WriterResult::Compacted(done))
         });
@@ -132,7 +133,7 @@ impl ShardService {
         let permits = self.permits.clone();
         self.send_writer(|mut writer| async move {
             // A checkpoint takes memory of its own, and many shards may have one at the same time.
-            let _permit = permits.acquire().await;
+            let _permit = permits.acquire(1).await;
             let span = debug_span!(target: "tributary::batch", "checkpoint", shard);
             let done = isolated(writer.checkpoint(input)).instrument(span).await;
             (writer, WriterResult::Checkpoint(done))
