@@ -7,7 +7,7 @@ use tributary_backup::Bucket;
 use tributary_disk::Disk;
 use tributary_identity::NodeIdentity;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{LinkService, ProtocolErrors};
+use tributary_link::{LinkService, ProtocolErrors, RequestMemory};
 use tributary_runtime::Clock;
 
 pub struct Environment {
@@ -30,6 +30,7 @@ pub struct Environment {
 /// The UDP port on which a core talks to other nodes.
 pub struct LinkPort {
     pub endpoint: Endpoint,
+    pub memory: RequestMemory,
     pub protocol_errors: ProtocolErrors,
     /// Wraps the service that serves other nodes. The simulator sees all requests and responses in
     /// this way.

@@ -55,6 +55,7 @@ impl JoinedCore {
             let server = LinkServer::new(
                 link.endpoint,
                 identity.link.clone(),
+                link.memory,
                 (link.middleware)(linked.clone()),
             );
             stage.spawn("the link", |shutdown| server.run(shutdown));

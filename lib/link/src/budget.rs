@@ -1,5 +1,8 @@
-//! The memory that the requests of other nodes may take on a core. An edge may be stolen, so each
-//! has only a share of it.
+//! Backpressure on the link: the memory that the requests of other nodes may take on a core. An
+//! edge may be stolen, so each has only a share of it.
+//!
+//! The memory is divided into four equal pools: for requests as they arrive and for what they are
+//! inflated to, each for all edges and for all cores.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -7,13 +10,15 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use quinn::Connection;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tributary_runtime::{Budget, NamedBudget, Permit, Share};
 
+use crate::frame::{MAX_BULK_BYTES, MAX_REQUEST_BYTES};
 use crate::pki::PeerName;
 
-/// The memory for requests as they arrive, and as much again for what they are inflated to: for all
-/// edges, and for all cores.
-const POOL_BYTES: usize = 256 << 20;
+const POOLS: usize = 4;
+/// The size of the largest legal request. No request counts as more, whatever it claims to be
+/// inflated to.
+const LARGEST_FRAME_BYTES: usize = MAX_REQUEST_BYTES + MAX_BULK_BYTES;
 /// The part of each pool that one edge may hold. A larger request runs alone.
 const EDGE_BYTES: usize = 32 << 20;
 /// QUIC buffers up to about this much of a request that is not read yet.
@@ -27,66 +32,99 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * WAITING_BYTES as u32;
 /// The maximum number of connections of one edge. A further one closes the oldest.
 const MAX_CONNECTIONS: usize = 4;
 
-pub(crate) struct Budget {
+/// The memory for the requests that a core serves.
+pub struct RequestMemory {
     /// The pools for requests of cores. They are separate because proposals of edges wait for
     /// messages between cores, and must not block them.
-    of_cores: Arc<Pools>,
-    of_edges: Arc<Pools>,
-    edges: Mutex<BTreeMap<String, Weak<PeerBudget>>>,
+    of_cores: Pools,
+    of_edges: Pools,
+    edges: Mutex<BTreeMap<PeerKey, Weak<PeerBudget>>>,
 }
 
-/// One permit for each byte. A request takes from `received` first, so no two requests wait for
-/// each other.
+/// The name of a peer, which is a tenant of the pools.
+type PeerKey = Arc<str>;
+
+/// A request takes from `received` first, so no two requests wait for each other.
+#[derive(Clone)]
 struct Pools {
-    received: Semaphore,
-    inflated: Semaphore,
-    bytes: usize,
+    received: Budget<PeerKey>,
+    inflated: Budget<PeerKey>,
 }
 
-/// The budget that the connections of one peer share.
+/// The state that the connections of one peer share.
 pub(crate) struct PeerBudget {
-    own: Pools,
-    shared: Arc<Pools>,
-    waiting: Semaphore,
+    name: PeerKey,
+    pools: Pools,
+    share: Share,
+    waiting_bytes: Budget,
     connections: Mutex<VecDeque<Connection>>,
 }
 
-pub(crate) type Reserved<'a> = [SemaphorePermit<'a>; 2];
+impl RequestMemory {
+    /// The least memory, with which each pool holds two of the largest requests. So one edge never
+    /// has more than half of a pool.
+    pub const MIN_BYTES: usize = POOLS * 2 * LARGEST_FRAME_BYTES;
 
-impl Pools {
-    fn new(bytes: usize) -> Self {
-        Pools { received: Semaphore::new(bytes), inflated: Semaphore::new(bytes), bytes }
+    /// Less than [`MIN_BYTES`](Self::MIN_BYTES) is raised to it.
+    pub fn new(bytes: usize) -> Self {
+        let pool = || Budget::new(bytes.max(Self::MIN_BYTES) / POOLS);
+        let pools = || Pools { received: pool(), inflated: pool() };
+        RequestMemory { of_cores: pools(), of_edges: pools(), edges: Mutex::default() }
+    }
+
+    pub fn budgets(&self) -> Vec<NamedBudget> {
+        vec![
+            self.of_cores.received.named("link_cores_received_bytes"),
+            self.of_cores.inflated.named("link_cores_inflated_bytes"),
+            self.of_edges.received.named("link_edges_received_bytes"),
+            self.of_edges.inflated.named("link_edges_inflated_bytes"),
+        ]
+    }
+
+    /// Registers a new connection, and returns the peer whose share its requests use.
+    pub(crate) fn connect(&self, name: &PeerName, connection: &Connection) -> Arc<PeerBudget> {
+        if name.is_core() {
+            connection.set_receive_window(u32::MAX.into());
+            return PeerBudget::new(
+                name.to_string().into(),
+                &self.of_cores,
+                Share::All,
+                usize::MAX,
+            );
+        }
+        let peer = self.edge(name.to_string().into());
+        peer.add_connection(connection);
+        peer
+    }
+
+    fn edge(&self, name: PeerKey) -> Arc<PeerBudget> {
+        let mut edges = self.edges.lock();
+        edges.retain(|_, peer| peer.strong_count() > 0);
+        if let Some(known) = edges.get(&name).and_then(Weak::upgrade) {
+            return known;
+        }
+        let peer =
+            PeerBudget::new(name.clone(), &self.of_edges, Share::AtMost(EDGE_BYTES), WAITING_BYTES);
+        edges.insert(name, Arc::downgrade(&peer));
+        peer
     }
 }
 
-impl Budget {
-    pub(crate) fn new() -> Self {
-        let [of_cores, of_edges] = [(); 2].map(|()| Arc::new(Pools::new(POOL_BYTES)));
-        Budget { of_cores, of_edges, edges: Mutex::default() }
-    }
-
-    /// The budget for a new connection.
-    pub(crate) fn of(&self, peer: &PeerName, connection: &Connection) -> Arc<PeerBudget> {
-        if peer.is_core() {
-            connection.set_receive_window(u32::MAX.into());
-            return PeerBudget::new(POOL_BYTES, Semaphore::MAX_PERMITS, self.of_cores.clone());
-        }
-        let mut edges = self.edges.lock();
-        edges.retain(|_, budget| budget.strong_count() > 0);
-        let known = edges.get(&peer.to_string()).and_then(Weak::upgrade);
-        let budget = known
-            .unwrap_or_else(|| PeerBudget::new(EDGE_BYTES, WAITING_BYTES, self.of_edges.clone()));
-        edges.insert(peer.to_string(), Arc::downgrade(&budget));
-        budget.add_connection(connection);
-        budget
+impl Default for RequestMemory {
+    fn default() -> Self {
+        Self::new(Self::MIN_BYTES)
     }
 }
 
 impl PeerBudget {
-    fn new(bytes: usize, waiting_bytes: usize, shared: Arc<Pools>) -> Arc<Self> {
-        let own = Pools::new(bytes);
-        let waiting = Semaphore::new(waiting_bytes);
-        Arc::new(PeerBudget { own, shared, waiting, connections: Mutex::default() })
+    fn new(name: PeerKey, pools: &Pools, share: Share, waiting_bytes: usize) -> Arc<Self> {
+        Arc::new(PeerBudget {
+            name,
+            pools: pools.clone(),
+            share,
+            waiting_bytes: Budget::new(waiting_bytes),
+            connections: Mutex::default(),
+        })
     }
 
     fn add_connection(&self, new: &Connection) {
@@ -101,35 +139,29 @@ impl PeerBudget {
     }
 
     /// Waits until a request of this size may be read.
-    pub(crate) async fn receive(&self, bytes: usize) -> io::Result<Reserved<'_>> {
-        let waiting = self.waiting.try_acquire_many(bytes.min(STREAM_WINDOW_BYTES) as u32);
-        let _waiting = waiting.map_err(|_| io::Error::other("too many of its requests wait"))?;
-        Ok(self.reserve(|pools| &pools.received, bytes).await)
+    pub(crate) async fn receive(&self, bytes: usize) -> io::Result<Permit<PeerKey>> {
+        let waiting = self.waiting_bytes.try_acquire(bytes.min(STREAM_WINDOW_BYTES));
+        let _waiting = waiting.ok_or_else(|| io::Error::other("too many of its requests wait"))?;
+        Ok(self.pools.received.acquire_for(&self.name, self.share, bytes).await)
     }
 
     /// Waits until a request may be inflated to this size.
-    pub(crate) async fn inflate(&self, bytes: usize) -> Reserved<'_> {
-        self.reserve(|pools| &pools.inflated, bytes).await
-    }
-
-    async fn reserve(&self, pool: fn(&Pools) -> &Semaphore, bytes: usize) -> Reserved<'_> {
-        let [own, shared] = [&self.own, &*self.shared]
-            .map(|pools| pool(pools).acquire_many(bytes.min(self.own.bytes) as u32));
-        [own.await, shared.await].map(|permits| permits.expect("never closed"))
+    pub(crate) async fn inflate(&self, bytes: usize) -> Permit<PeerKey> {
+        let bytes = bytes.min(LARGEST_FRAME_BYTES);
+        self.pools.inflated.acquire_for(&self.name, self.share, bytes).await
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::poll;
+    use futures::{FutureExt, poll};
 
     use super::*;
 
     #[tokio::test]
     async fn an_edge_waits_for_its_own_share_and_holds_up_no_other() {
-        let shared = Arc::new(Pools::new(POOL_BYTES));
-        let [stolen, honest] =
-            [(); 2].map(|()| PeerBudget::new(EDGE_BYTES, WAITING_BYTES, shared.clone()));
+        let memory = RequestMemory::default();
+        let [stolen, honest] = ["stolen", "honest"].map(|name| memory.edge(name.into()));
         let _first = (stolen.receive(EDGE_BYTES).await.unwrap(), stolen.inflate(64 << 20).await);
         assert!(poll!(Box::pin(stolen.inflate(1))).is_pending());
         let mut waiting = Vec::from_iter((0..100).map(|_| Box::pin(stolen.receive(2 << 20))));
@@ -140,5 +172,18 @@ mod tests {
         assert_eq!(refused, 100 - WAITING_BYTES / STREAM_WINDOW_BYTES);
         assert!(honest.receive(EDGE_BYTES).await.is_ok());
         drop(honest.inflate(EDGE_BYTES).await);
+    }
+
+    #[test]
+    fn the_least_memory_fits_the_largest_request_beside_that_of_a_stolen_edge() {
+        let memory = RequestMemory::new(0);
+        let [stolen, honest] = ["stolen", "honest"].map(|name| memory.edge(name.into()));
+        let hold = |edge: &PeerBudget, claimed_bytes| {
+            let received = edge.receive(LARGEST_FRAME_BYTES).now_or_never().unwrap().unwrap();
+            [received, edge.inflate(claimed_bytes).now_or_never().unwrap()]
+        };
+        let _stolen = hold(&stolen, usize::MAX);
+        let held = hold(&honest, LARGEST_FRAME_BYTES);
+        assert_eq!(held.each_ref().map(Permit::amount), [LARGEST_FRAME_BYTES; 2]);
     }
 }

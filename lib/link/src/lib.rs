@@ -26,6 +26,7 @@ mod server_certificates;
 pub mod tcp;
 mod tls;
 
+pub use budget::RequestMemory;
 pub use client::{Link, LinkError};
 pub use client_tls::ClientTls;
 pub use protocol_errors::ProtocolErrors;

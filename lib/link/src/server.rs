@@ -21,7 +21,7 @@ use tributary_access::Fingerprint;
 use tributary_proto::link::{LinkRequest, LinkResponse, RequestKind, ResponseKind};
 use tributary_runtime::{Shutdown, Task};
 
-use crate::budget::{Budget, PeerBudget};
+use crate::budget::{PeerBudget, RequestMemory};
 use crate::frame;
 use crate::pki::PeerName;
 use crate::tls::{Certified, Identity};
@@ -64,7 +64,7 @@ pub struct LinkServer {
 struct Shared {
     service: Arc<dyn LinkService>,
     identity: Identity,
-    budget: Budget,
+    memory: RequestMemory,
     /// When a rejected connection was logged last. Peers try again and again.
     logged: Mutex<Option<Instant>>,
 }
@@ -86,15 +86,15 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl LinkServer {
     /// The endpoint must accept connections: see [`Identity::server_config`].
-    pub fn new(endpoint: Endpoint, identity: Identity, service: Arc<dyn LinkService>) -> Self {
+    pub fn new(
+        endpoint: Endpoint,
+        identity: Identity,
+        memory: RequestMemory,
+        service: Arc<dyn LinkService>,
+    ) -> Self {
         LinkServer {
             endpoint,
-            shared: Arc::new(Shared {
-                service,
-                identity,
-                budget: Budget::new(),
-                logged: Mutex::default(),
-            }),
+            shared: Arc::new(Shared { service, identity, memory, logged: Mutex::default() }),
         }
     }
 
@@ -172,7 +172,7 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
         return shared.log_refusal(address, "the certificate does not name a node");
     };
     debug!(%address, peer = %name, "connected");
-    let budget = shared.budget.of(&name, &connection);
+    let budget = shared.memory.connect(&name, &connection);
     let peer = Arc::new(PeerIdentity { name, key });
     let mut requests = FuturesUnordered::new();
     // A certificate is still valid during the second that it names as its last.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tributary_link::pki::{CertificateAuthority, NodeKey};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{
-    Identity, Link, LinkError, LinkServer, LinkService, PeerIdentity, ProtocolErrors,
+    Identity, Link, LinkError, LinkServer, LinkService, PeerIdentity, ProtocolErrors, RequestMemory,
 };
 use tributary_proto::link::{Identify, ReadFile, RequestKind, ResponseKind};
 use tributary_runtime::{MetricValue, Shutdown};
@@ -57,7 +57,8 @@ fn serve(identity: &Identity, at: SocketAddr) -> (SocketAddr, watch::Sender<bool
     let endpoint = Endpoint::server(identity.server_config(), at).expect("binds");
     let address = endpoint.local_addr().expect("bound");
     let (stop, shutdown) = Shutdown::channel();
-    let server = LinkServer::new(endpoint, identity.clone(), Arc::new(Echo));
+    let server =
+        LinkServer::new(endpoint, identity.clone(), RequestMemory::default(), Arc::new(Echo));
     tokio::spawn(server.run(shutdown));
     (address, stop)
 }
@@ -143,7 +144,10 @@ async fn a_withdrawal_ends_the_connection_of_a_certificate_from_the_old_key() {
     let own = identity(&new, "core/a");
     let endpoint = Endpoint::server(own.server_config(), ANYWHERE).expect("binds");
     let (_stop, shutdown) = Shutdown::channel();
-    tokio::spawn(LinkServer::new(endpoint.clone(), own.clone(), Arc::new(Echo)).run(shutdown));
+    tokio::spawn(
+        LinkServer::new(endpoint.clone(), own.clone(), RequestMemory::default(), Arc::new(Echo))
+            .run(shutdown),
+    );
     // The thief trusts the new CA, so only the core can refuse.
     let stolen = CertificateAuthority { certificate: old.certificate + &new.certificate, ..old };
     let thief = link(identity(&stolen, "core/b"), &[endpoint.local_addr().expect("bound")]);

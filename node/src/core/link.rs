@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, bail};
 use tributary_core::LinkPort;
 use tributary_identity::NodeIdentity;
-use tributary_link::ProtocolErrors;
 use tributary_link::quinn::Endpoint;
+use tributary_link::{ProtocolErrors, RequestMemory};
 use tributary_raft::CoreOptions;
 
 use crate::process::Process;
@@ -40,5 +40,8 @@ pub(super) fn listen(
     let protocol_errors = ProtocolErrors::default();
     let observed = protocol_errors.clone();
     process.registry().add(&[], move || observed.collect());
-    Ok(LinkPort { endpoint, protocol_errors, middleware: Box::new(|service| service) })
+    let memory = RequestMemory::new(process.budgets().link_bytes);
+    let budgets = memory.budgets();
+    process.registry().add_budgets(move || budgets.clone());
+    Ok(LinkPort { endpoint, memory, protocol_errors, middleware: Box::new(|service| service) })
 }

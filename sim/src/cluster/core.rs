@@ -190,6 +190,7 @@ impl CoreSetup {
         let appended = self.appended.clone();
         let link = Some(LinkPort {
             endpoint,
+            memory: Default::default(),
             protocol_errors: observed.protocol_errors,
             middleware: Box::new(|core| {
                 if !surroundings.plan.is_observed {

@@ -11,6 +11,7 @@
 //! still accepts requests. That part also covers the gaps between allocations, which can be as
 //! large as the head and the index cache themselves. Nothing is allocated in advance.
 
+use tributary_link::RequestMemory;
 use tributary_query::POINT_BYTES;
 use tributary_receivers::serving::MIN_FLOW_CONTROL_BYTES;
 
@@ -65,6 +66,9 @@ pub struct Budgets {
     pub bodies_bytes: usize,
     /// The data that clients may send before the edge reads it.
     pub flow_control_bytes: usize,
+    /// The requests of other nodes on a core's link. They come and go too, but are also read above
+    /// the soft limit, so they get as much as lies between the two limits.
+    pub link_bytes: usize,
     /// The heads of all shards.
     pub head_bytes: usize,
     pub index_cache_bytes: usize,
@@ -127,6 +131,7 @@ impl Budgets {
                 .clamp(128 * MIB, 512 * MIB)
                 .max(2 * config.receivers.max_request_size.in_memory()),
             flow_control_bytes: (max_connections * MIN_FLOW_CONTROL_BYTES).max(64 * MIB),
+            link_bytes: by_role(flush_bytes.max(RequestMemory::MIN_BYTES), 0),
             head_bytes: by_role(head, 0),
             index_cache_bytes: by_role((pool / 16).clamp(4 * MIB, GIB), 0),
             active_series_bytes: by_role(pool / 16, 0),

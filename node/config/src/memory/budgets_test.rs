@@ -32,6 +32,15 @@ fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
 }
 
 #[test]
+fn from_six_gib_the_pools_of_the_link_fit_between_the_soft_and_the_hard_limit() {
+    for gib in [6, 8, 24, 256] {
+        let of = budgets(&format!("memory: {gib}GiB"), Role::Core, 2);
+        assert!(of.soft_limit_bytes + of.link_bytes <= of.hard_limit_bytes, "{of:?}");
+    }
+    assert_eq!(budgets("memory: 512MiB", Role::Core, 2).link_bytes, RequestMemory::MIN_BYTES);
+}
+
+#[test]
 fn two_gib_hold_the_label_sets_of_a_large_company_during_a_rollout() {
     assert!(budgets("memory: 2GiB", Role::Core, 2).groups >= 2 * 250_000);
 }
@@ -94,7 +103,7 @@ fn the_guide_has_the_budgets_of_its_examples() {
             expected += &format!("{line}\n");
         }
     }
-    assert_eq!(rows, 19);
+    assert_eq!(rows, 20);
     expect_test::expect_file!["../../../../docs/guides/memory.md"].assert_eq(&expected);
 }
 
@@ -115,6 +124,7 @@ fn cell(name: &str, of: &Budgets) -> Option<String> {
         "Series that the shards know" => size(of.active_series_bytes),
         "Tail sampling" => size(of.sampling_bytes),
         "Request bodies" => size(of.bodies_bytes),
+        "Requests of other nodes" => size(of.link_bytes),
         "Head" => size(of.head_bytes),
         "Index cache" => size(of.index_cache_bytes),
         "RocksDB's block cache" => size(of.block_cache_bytes),
