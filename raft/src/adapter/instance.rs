@@ -7,9 +7,10 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftServerMetrics;
+use openraft::network::NetSnapshot;
 use openraft::raft::{ClientWriteResponse, TransferLeaderRequest};
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{Config, ServerState, SnapshotPolicy, StepDownPolicy};
+use openraft::{Config, RaftNetworkFactory, ServerState, SnapshotPolicy, StepDownPolicy};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::error;
@@ -22,7 +23,6 @@ use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
 use crate::adapter::machine::{Machine, Raft};
-use crate::adapter::network::Network;
 use crate::adapter::supervised_runtime::{HasFailed, OWNER};
 use crate::adapter::types::{Proposal, StoredMembers, TypeConfig, Vote};
 use crate::error::ReplicationError;
@@ -51,6 +51,10 @@ impl Instance {
         replica: LocalReplica,
         opened: ReplicaState,
         activity: Arc<Activity>,
+        network: impl RaftNetworkFactory<
+            TypeConfig,
+            Network: NetSnapshot<TypeConfig, SnapshotData = ()>,
+        >,
     ) -> Result<Arc<Self>, ReplicationError> {
         let read = async {
             let log = RaftLog::open(node, replica.clone(), opened, activity.clone()).await?;
@@ -69,7 +73,6 @@ impl Instance {
         };
         let config = Arc::new(config(log.has_sole_leader));
         let (stop_machine, shutdown) = Shutdown::channel();
-        let network = Network { id: replica.id(), node: node.clone(), activity: activity.clone() };
         let machine =
             Machine { replica: replica.clone(), log: log.clone(), members, activity, shutdown };
         let has_failed = HasFailed::default();

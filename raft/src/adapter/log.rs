@@ -245,7 +245,16 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         I::IntoIter: OptionalSend,
     {
         let first = Index(self.index().next());
-        let records = entries.into_iter().map(encode_entry).collect::<io::Result<Vec<_>>>()?;
+        let mut records = Vec::new();
+        for (next, entry) in (first.0..).zip(entries) {
+            // A record has no index of its own, so the entry would silently get another one.
+            if entry.log_id.index != next {
+                let id = entry.log_id;
+                let reason = format!("the entry {id} does not continue the log at index {next}");
+                return Err(io::Error::other(reason));
+            }
+            records.push(encode_entry(entry)?);
+        }
 
         let append = || self.streams.append(self.stream, first, records.clone());
         self.persist(append).await?;

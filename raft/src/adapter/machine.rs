@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder};
 use tributary_runtime::Shutdown;
 use tributary_store::Replica;
 use tributary_wal::Index;
@@ -134,7 +134,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        Ok(Some(self.snapshot()))
+        let snapshot = self.snapshot();
+        // A replica that lacks purged entries has no snapshot of them. openraft then refuses to
+        // start, and reports that cause.
+        let entries = snapshot.meta.last_log_id.next_index();
+        let is_behind = self.replica.state().is_some_and(|state| state.applied.entries < entries);
+        Ok((!is_behind).then_some(snapshot))
     }
 }
 

@@ -9,7 +9,13 @@ pub(crate) mod log_index;
 pub(crate) mod machine;
 pub(crate) mod metadata_replica;
 pub(crate) mod network;
+#[cfg(test)]
+mod openraft_test;
 #[cfg(madsim)]
 mod simulated_runtime;
+#[cfg(test)]
+mod storage_test;
 mod supervised_runtime;
+#[cfg(test)]
+pub(crate) mod test_member;
 pub(crate) mod types;

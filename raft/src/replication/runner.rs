@@ -28,6 +28,7 @@ use crate::adapter::instance::Instance;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
 use crate::adapter::log_index::KeptEntries;
+use crate::adapter::network::Network;
 use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::replication::copy::ReplicaCopy;
@@ -183,7 +184,10 @@ impl Runner {
     async fn start(&self, opened: ReplicaState) -> Option<Result<Arc<Instance>, ReplicationError>> {
         self.enter(Stage::Starting);
         let activity = self.group().activity.clone();
-        let start = Instance::start(&self.groups.node, self.replica.clone(), opened, activity);
+        let node = &self.groups.node;
+        let id = self.replica.id();
+        let network = Network { id, node: node.clone(), activity: activity.clone() };
+        let start = Instance::start(node, self.replica.clone(), opened, activity, network);
         tokio::select! {
             biased;
             started = Box::pin(start) => Some(started),
