@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::LogIdOptionExt;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::warn;
 use tributary_proto::ShardId;
 use tributary_proto::link::{Export, ExportResponse, ForwardOutcome, ReadFile};
@@ -26,6 +26,8 @@ use crate::replication::raft_group::RaftGroup;
 pub(super) const PREFIX: &str = "replica-";
 /// An export is deleted when no member has read it for this long.
 const UNUSED: Duration = Duration::from_secs(600);
+/// The backoff after an unused export could not be deleted.
+const RETRY_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Exports the replicas of this core for other members.
 pub(crate) struct ReplicaExports {
@@ -35,7 +37,7 @@ pub(crate) struct ReplicaExports {
     exporting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// When each export was last read, by its name.
+/// When each export that has not been deleted was last read, by its name.
 type Exports = Arc<Mutex<HashMap<String, Instant>>>;
 
 impl ReplicaExports {
@@ -94,9 +96,7 @@ impl ReplicaExports {
         // The task continues if the member gives up, so that no partial export is left.
         let exported = tokio::spawn(async move {
             let _turn = turn;
-            if exports.lock().remove(&name).is_some() {
-                release(&store, &name).await;
-            }
+            delete(&store, &exports, &name).await?;
             let manifest = store.export(&name, &[shard]).await?;
             exports.lock().insert(name.clone(), Instant::now());
             tokio::spawn(release_unused(store, exports, name));
@@ -117,11 +117,12 @@ impl ReplicaExports {
     }
 
     pub(crate) async fn release(&self, name: &str) {
-        if self.exports.lock().remove(name).is_some() {
+        if self.exports.lock().contains_key(name) {
             let store = self.store.clone();
+            let exports = self.exports.clone();
             let name = name.to_owned();
             // The task continues if the member gives up.
-            let _ = tokio::spawn(async move { release(&store, &name).await }).await;
+            let _ = tokio::spawn(async move { release(&store, &exports, &name).await }).await;
         }
     }
 }
@@ -129,25 +130,98 @@ impl ReplicaExports {
 /// Deletes the exports that an earlier process has made, for other members or for the backup.
 pub(crate) async fn release_leftovers(store: &StoreHandle) {
     for (name, _) in store.exports().await.unwrap_or_default() {
-        if name.starts_with(PREFIX) {
-            release(store, &name).await;
+        if name.starts_with(PREFIX)
+            && let Err(error) = store.release(&name).await
+        {
+            warn!(name, %error, "a leftover export cannot be deleted; the next start tries again");
         }
     }
 }
 
-async fn release(store: &StoreHandle, name: &str) {
-    if let Err(error) = store.release(name).await {
-        warn!(name, %error, "an export for another core cannot be deleted; the next start tries again");
+/// Deletes an export if it exists. It stays in `exports` after an error, so that `release_unused`
+/// tries again.
+async fn delete(store: &StoreHandle, exports: &Exports, name: &str) -> Result<(), ExportError> {
+    match store.release(name).await {
+        Ok(()) | Err(ExportError::Unknown { .. }) => {
+            exports.lock().remove(name);
+            Ok(())
+        }
+        Err(error) => Err(error),
     }
 }
 
+async fn release(store: &StoreHandle, exports: &Exports, name: &str) {
+    if let Err(error) = delete(store, exports, name).await {
+        warn!(name, %error, "an export for another core cannot be deleted; will retry");
+    }
+}
+
+/// Deletes an export once it is unused. Returns when the export is gone.
 async fn release_unused(store: StoreHandle, exports: Exports, name: String) {
     loop {
         let Some(last) = exports.lock().get(&name).copied() else { return };
-        if last.elapsed() >= UNUSED {
-            exports.lock().remove(&name);
-            return release(&store, &name).await;
+        if last.elapsed() < UNUSED {
+            sleep_until(last + UNUSED).await;
+        } else {
+            release(&store, &exports, &name).await;
+            sleep(RETRY_BACKOFF).await;
         }
-        sleep_until(last + UNUSED).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_disk::memory::{Fault, MemoryDisk, Operation};
+    use tributary_runtime::Shutdown;
+    use tributary_store::{Options, Store};
+
+    use super::*;
+    use crate::adapter::test_member::node;
+    use crate::replication::raft_groups::RaftGroups;
+
+    const SHARD: ShardId = ShardId(0);
+    const NAME: &str = "replica-00000-0000000000000002";
+
+    /// Returns the exports of a store that has one export, and a disk that cannot delete it.
+    async fn with_an_export_that_cannot_be_deleted() -> (ReplicaExports, MemoryDisk) {
+        let disk = MemoryDisk::new();
+        let options = Options { shards: 1, ..Options::default() };
+        let groups = RaftGroups::new(&options, node(1));
+        let (store, handle, log, replicas) =
+            Store::open(Arc::new(disk.clone()), options, groups, &[SHARD]).await.unwrap();
+        let (keep, shutdown) = Shutdown::channel();
+        tokio::spawn(async move {
+            store.run(shutdown).await;
+            drop((keep, log, replicas));
+        });
+        let exports = ReplicaExports::new(handle);
+        exports.export_shard(SHARD, NAME.into()).await.unwrap();
+        disk.fail(Fault::always(Operation::Name).under("exports"));
+        (exports, disk)
+    }
+
+    async fn count(exports: &ReplicaExports) -> usize {
+        exports.store.exports().await.unwrap().len()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_gets_a_new_export_after_its_last_one_could_not_be_deleted() {
+        let (exports, disk) = with_an_export_that_cannot_be_deleted().await;
+        exports.export_shard(SHARD, NAME.into()).await.unwrap_err();
+        disk.clear_faults();
+        exports.export_shard(SHARD, NAME.into()).await.unwrap();
+        assert_eq!(count(&exports).await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_deletion_is_retried_until_the_export_is_gone() {
+        let (exports, disk) = with_an_export_that_cannot_be_deleted().await;
+        exports.release(NAME).await;
+        sleep(UNUSED + RETRY_BACKOFF / 2).await;
+        assert_eq!(count(&exports).await, 1);
+        disk.clear_faults();
+        sleep(RETRY_BACKOFF).await;
+        assert_eq!(count(&exports).await, 0);
+        assert!(exports.exports.lock().is_empty());
     }
 }
