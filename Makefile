@@ -71,6 +71,9 @@ test: ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of
 	    then cargo nextest run --config-file .ci/nextest.toml $(CARGO_FLAGS) $(CRATES) --no-fail-fast $(ARGS); \
 	    else cargo test $(CARGO_FLAGS) $(CRATES) --tests --no-fail-fast $(ARGS); fi
 
+# cargo-nextest names the ignored tests at its end. With a filter it would also name all tests that do not match.
+test: export NEXTEST_FINAL_STATUS_LEVEL = $(if $(ARGS),fail,skip)
+
 lint: ## check formatting, dependencies, Python and shell scripts, and the product with clippy; FEATURES= leaves Kafka out
 	@.ci/setup; .ci/setup lint; $(WITH_ENV); cargo fmt --all -- --check
 	@$(WITH_ENV); "$$TRIBUTARY_PYTHON" -m ruff check --no-cache; "$$TRIBUTARY_PYTHON" -m ruff format --no-cache --check

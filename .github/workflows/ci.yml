@@ -25,7 +25,8 @@ jobs:
             ~/.cargo/registry
           key: gate-${{ hashFiles('Cargo.lock', 'testing/requirements.txt') }}
           restore-keys: gate-
-      - run: .ci/run
+      # The data of PromQL's golden queries is not published, so the summary lists them as skipped.
+      - run: .ci/run --allow-missing-golden-data
 
   # The full run starts each night, and on request. Each group of its steps is a job.
   groups:
@@ -64,4 +65,4 @@ jobs:
           key: gate-${{ hashFiles('Cargo.lock', 'testing/requirements.txt') }}
           restore-keys: gate-
       # Several suites need root, for network namespaces and FUSE.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/full "${{ matrix.group }}"
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/full --allow-missing-golden-data "${{ matrix.group }}"

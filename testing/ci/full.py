@@ -62,7 +62,8 @@ def main():
     print(f"Commit {run.commit}, --seed {options.seed}. The steps are:", *(step.name for step in chosen), sep="\n  ")
     if run.step("setup", setup).verdict != "PASS":
         run.finish()
-    run.step("promqltest", rust.provide_conformance_data)
+    if any(step.name == "test" for step in chosen):
+        rust.check_conformance_data(run, options)
     needed = builds.with_predecessors(need for step in chosen for need in step.needs)
     built = {name: run.step(f"build {name}", lambda name=name: builds.provide(name)).verdict for name in needed}
     has_started = False
@@ -104,6 +105,7 @@ def parse_arguments():
     parser.add_argument("--groups", action="store_true", help="print names that select all steps, for a job matrix")
     parser.add_argument("--seed", type=int, default=int(time.time()), help="repeat the seed of an earlier run")
     parser.add_argument("--scale", type=int, default=2, help="how long randomised steps run: 10 is five times as long")
+    rust.add_arguments(parser)
     return parser.parse_args()
 
 

@@ -108,7 +108,9 @@ class Gate(Run):
 def main():
     parser = argparse.ArgumentParser(".ci/run", description=__doc__)
     parser.add_argument("--all", action="store_true", help="also run what has passed before")
-    gate = Gate(builds.TARGET.parent / "passes.json", parser.parse_args().all)
+    rust.add_arguments(parser)
+    options = parser.parse_args()
+    gate = Gate(builds.TARGET.parent / "passes.json", options.all)
     for name, action in (
         ("setup", setup),
         ("build", lambda: builds.provide("tests") and builds.provide("debug")),
@@ -116,8 +118,7 @@ def main():
         if gate.step(name, action).verdict != "PASS":
             gate.finish()
     gate.step("ci", lambda: command(*PYTEST, "testing", "-m", "ci"))
-    gate.step("promqltest", rust.provide_conformance_data)
-    gate.step("promql-golden", rust.has_golden_data)
+    rust.check_conformance_data(gate, options)
     gate.rust_tests()
 
     # The suites mostly wait, so they run beside the steps that compute.

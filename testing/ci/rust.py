@@ -14,19 +14,33 @@ OPTIONS = "--locked", "--workspace", "--exclude", "tributary-sim"
 CONFORMANCE = CHECKOUT.parent / "shared/conformance"
 
 
-def provide_conformance_data():
-    """Names the data of the two PromQL conformance tests. A test whose folder is named fails if that is missing."""
+def add_arguments(parser):
+    parser.add_argument(
+        "--allow-missing-golden-data",
+        action="store_true",
+        help="list PromQL's golden queries as skipped, and not as failed, if this machine lacks their data",
+    )
+
+
+def check_conformance_data(run, options):
+    """Adds a step for each folder of PromQL's conformance data, and names the folders in the environment."""
     for variable, name in (("PROMQLTEST_DIR", "promqltest"), ("PROMQL_GOLDEN_DIR", "promql-golden")):
         if (CONFORMANCE / name).is_dir():
             os.environ.setdefault(variable, str(CONFORMANCE / name))
     scripts = os.environ.setdefault("PROMQLTEST_DIR", str(Path(os.environ["TRIBUTARY_CACHE"], "promqltest")))
-    return command(".ci/setup", "promqltest", scripts)
+    run.step("promqltest data", lambda: command(".ci/setup", "promqltest", scripts))
+    run.step("promql-golden data", lambda: has_golden_data(options.allow_missing_golden_data))
 
 
-def has_golden_data():
-    if "PROMQL_GOLDEN_DIR" not in os.environ:
-        raise Skipped("PROMQL_GOLDEN_DIR is not set: see CONTRIBUTING.md")
-    return True
+def has_golden_data(may_be_missing):
+    folder = os.environ.get("PROMQL_GOLDEN_DIR")
+    if not folder and may_be_missing:
+        raise Skipped("PROMQL_GOLDEN_DIR is not set, so the golden queries do not run")
+    if not (exists := bool(folder) and Path(folder).is_dir()):
+        print(
+            "The data of PromQL's golden queries is missing. Name its folder in PROMQL_GOLDEN_DIR: see CONTRIBUTING.md."
+        )
+    return exists
 
 
 def binaries():

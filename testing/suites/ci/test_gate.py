@@ -1,5 +1,6 @@
 """Which results the gate reuses and how it says so, and the comparison of cargo features."""
 
+import argparse
 import json
 import os
 import re
@@ -7,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from testing.ci import commits, features, run
+from testing.ci import commits, features, run, rust
 from testing.ci.gate import Gate
 from testing.ci.passes import Passes, digest
 from testing.harness import ROOT, processes, write_file
@@ -83,6 +84,26 @@ def test_test_binaries_that_ran_are_listed_apart_from_the_reused_ones(gate_at, c
     ]
     assert summary_at("c4", edge="1", query="2", store="3")[2] == "PASS test (1 of 3 binaries)"
     assert ran == [["edge", "query", "store"], ["query"], ["store"], ["store"]]
+
+
+@pytest.mark.parametrize(
+    ("golden_folder", "flags", "verdict"),
+    [
+        (".", [], "PASS"),
+        (None, [], "FAIL"),
+        (None, ["--allow-missing-golden-data"], "SKIP"),
+        ("mistyped", ["--allow-missing-golden-data"], "FAIL"),
+    ],
+)
+def test_missing_golden_data_fails_unless_it_is_allowed(gate_at, tmp_path, monkeypatch, golden_folder, flags, verdict):
+    monkeypatch.setattr(rust, "CONFORMANCE", tmp_path)
+    monkeypatch.setenv("PROMQLTEST_DIR", str(tmp_path))
+    monkeypatch.setenv("PROMQL_GOLDEN_DIR", str(tmp_path / golden_folder) if golden_folder else "")
+    parser = argparse.ArgumentParser()
+    rust.add_arguments(parser)
+    gate = gate_at("c1")
+    rust.check_conformance_data(gate, parser.parse_args(flags))
+    assert [result.verdict for result in gate.results] == ["PASS", verdict]
 
 
 def test_inputs_change_with_a_selected_file_or_a_rebuilt_program(tmp_path):

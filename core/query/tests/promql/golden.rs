@@ -1,54 +1,70 @@
 //! The golden set: range queries that the Prometheus engine has evaluated over the same data.
-//!
-//! `PROMQL_GOLDEN_DIR` names the set's folder; by default it lies beside the project. With
-//! `--nocapture`, each query with another result is printed.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 
-use crate::support::MemorySource;
 use flate2::read::GzDecoder;
 use serde_json::Value as Json;
 use tributary_model::{Labels, Tenant};
+use tributary_query::source::SeriesSource;
 use tributary_query::{Engine, Params, Steps, Value};
+
+use crate::stored::{self, FloatSeries};
+use crate::support::MemorySource;
 
 const TOLERANCE: f64 = 1e-5;
 
 /// The number of queries that had the right result when this was last changed. Fewer are a
 /// regression.
 const PASSED: usize = 262;
+/// The middle of the range that all queries have. So they read both the tables and the head.
+const CHECKPOINT_MS: i64 = 1_700_004_500_000;
 
-#[tokio::test]
-async fn answers_are_those_of_prometheus() {
-    let Some(folder) = crate::support::conformance::folder("PROMQL_GOLDEN_DIR", "promql-golden")
-    else {
-        return;
-    };
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn in_memory(folder: &Path) {
     let source = MemorySource::default();
-    for line in lines(&folder.join("data.jsonl.gz")) {
+    for (labels, samples) in series(folder) {
+        source.add(labels, samples, None);
+    }
+    check_all(&source, folder, "golden").await;
+}
+
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+pub(crate) async fn in_the_store(folder: &Path) {
+    let source = stored::source_with(&series(folder), CHECKPOINT_MS).await;
+    check_all(&source, folder, "golden, through the store").await;
+}
+
+fn series(folder: &Path) -> Vec<FloatSeries> {
+    let path = folder.join("data.jsonl.gz");
+    let series = lines(&path).map(|line| {
         let samples = line["samples"].as_array().expect("samples");
         let samples = samples
             .iter()
             .map(|s| (s[0].as_i64().expect("milliseconds"), s[1].as_f64().expect("a number")));
-        source.add(labels(&line["metric"]), samples.collect(), None);
-    }
+        (labels(&line["metric"]), samples.collect())
+    });
+    series.collect()
+}
 
+/// Prints each query that has another result.
+async fn check_all(source: &dyn SeriesSource, folder: &Path, name: &str) {
     let mut total = 0;
     let mut passed = 0;
     for line in lines(&folder.join("golden.jsonl.gz")) {
         let query = line["query"].as_str().expect("a query");
         total += 1;
-        match check(&source, query, &line).await {
+        match check(source, query, &line).await {
             Ok(()) => passed += 1,
             Err(reason) => println!("{query}: {reason}"),
         }
     }
-    crate::support::conformance::report(&format!("golden: {passed} of {total}"));
+    println!("{name}: {passed} of {total}");
     assert!(passed >= PASSED, "{PASSED} passed before");
 }
 
-async fn check(source: &MemorySource, query: &str, expected: &Json) -> Result<(), String> {
+async fn check(source: &dyn SeriesSource, query: &str, expected: &Json) -> Result<(), String> {
     let millis = |key: &str| expected[key].as_i64().expect("seconds") * 1_000;
     let steps = Steps { start: millis("start"), end: millis("end"), step: millis("step") };
     let answer =

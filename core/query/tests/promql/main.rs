@@ -1,7 +1,6 @@
-//! Tests of PromQL as a whole. They are one binary, so that they are linked once.
+//! Tests of PromQL as a whole. They are one binary, so that they are linked once. Those that
+//! need Prometheus's data are in the binary `conformance`.
 
-mod golden;
-mod promqltest;
 mod robustness;
 mod semantics;
 mod support;

@@ -2,15 +2,15 @@
 //! there, each instant query is also evaluated at other times with `@` at its selectors, and as a
 //! part of a range query.
 //!
-//! `PROMQLTEST_DIR` names their folder; by default it lies beside the project. With `--nocapture`,
-//! each evaluation that does not give the stated result is printed. Experimental features are not
-//! supported, so many do not.
+//! With `--nocapture`, each evaluation that does not give the stated result is printed.
+//! Experimental features are not supported, so many do not.
 //!
 //! `promqltest_failures.txt` lists those evaluations by script and line, and any other failure or
 //! pass fails the test. `UPDATE_EXPECT=1` writes the list again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use crate::support::MemorySource;
@@ -56,11 +56,8 @@ struct Script {
     failed_lines: Vec<usize>,
 }
 
-#[tokio::test]
-async fn results_are_those_that_prometheus_states() {
-    let Some(folder) = crate::support::conformance::folder("PROMQLTEST_DIR", "promqltest") else {
-        return;
-    };
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run_all(folder: &Path, is_verbose: bool) {
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("a folder")
         .map(|entry| entry.expect("an entry").path())
@@ -74,8 +71,10 @@ async fn results_are_those_that_prometheus_states() {
     for file in files {
         let name = file.file_name().expect("a file").to_string_lossy().into_owned();
         let text = std::fs::read_to_string(&file).expect("reads");
-        let script = run(&name, &text).await;
-        println!("{name} {}/{}", script.passed, script.total);
+        let script = run(&name, &text, is_verbose).await;
+        if is_verbose {
+            println!("{name} {}/{}", script.passed, script.total);
+        }
         passed += script.passed;
         total += script.total;
         writeln!(failures, "# {name}: {} evaluations", script.total).expect("a string takes it");
@@ -87,14 +86,12 @@ async fn results_are_those_that_prometheus_states() {
         }
     }
     let [right, all] = plain;
-    crate::support::conformance::report(&format!(
-        "promqltest: {right} of {all} without experimental features"
-    ));
-    crate::support::conformance::report(&format!("promqltest: {passed} of {total}"));
+    println!("promqltest: {right} of {all} without experimental features");
+    println!("promqltest: {passed} of {total}");
     expect_file!["promqltest_failures.txt"].assert_eq(&failures);
 }
 
-async fn run(name: &str, text: &str) -> Script {
+async fn run(name: &str, text: &str, is_verbose: bool) -> Script {
     let mut script = Script::default();
     let experimental = Regex::new(EXPERIMENTAL_FUNCTIONS).expect("it is valid");
     let lines = text.lines().map(str::trim);
@@ -127,7 +124,9 @@ async fn run(name: &str, text: &str) -> Script {
                     Err(reason) => {
                         script.failed_lines.push(line);
                         let note = if is_plain { "" } else { "(experimental) " };
-                        println!("{name}:{line}: {note}{}\n    {reason}", block[0]);
+                        if is_verbose {
+                            println!("{name}:{line}: {note}{}\n    {reason}", block[0]);
+                        }
                     }
                 }
             }

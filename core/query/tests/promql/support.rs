@@ -1,7 +1,5 @@
 //! A source that holds its series in memory.
 
-pub(crate) mod conformance;
-
 use std::sync::Arc;
 
 use async_trait::async_trait;
