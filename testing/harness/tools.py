@@ -123,7 +123,11 @@ def otel_cli():
 
 
 def promtool():
-    return os.environ.get("PROMTOOL") or debian_program("prometheus", "promtool")
+    if preset := os.environ.get("PROMTOOL"):
+        return preset
+    # Debian 12 has it in the server's package, and Debian 13 in one of its own.
+    program = debian_program("prometheus", "promtool")
+    return program if program.exists() else debian_program("promtool", "promtool")
 
 
 def prometheus():
