@@ -25,23 +25,29 @@ WITH_ENV := . .ci/env
 CRATES := --workspace --exclude tributary-sim
 # The packages of the optimised build. They are always selected together, so that their libraries get the same features.
 OPTIMISED := -p tributary-node -p tributary-bench -p tributary-microbench -p tributary-chaos
-# `--examples` builds nothing, but gives the libraries the features that they have in tests. So `make dev` and `make test`
+# `--examples` builds nothing, but gives the libraries the features that they have in tests. So the binary and the tests
 # share all that they compile.
-DEBUG_BINARY := $(CRATES) --bin tributary --examples
+DEBUG_BINARY := --bin tributary --examples
+# `make dev` and `make test` select the product's crates, and leave the client for Kubernetes out of the node. Only the
+# gate lets openraft validate its whole state at each access. Decision 0106 explains both.
+FIRST_RUN := --no-default-features --config profile.dev.package.validit.debug-assertions=false
 FUZZ_FLAGS := -Ccodegen-units=1 -Cpasses=sancov-module \
     $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares)
 
 .PHONY: help dev cluster build optimised install dist test lint lint-all fmt web sim check bench fixtures \
-    debug-binary test-binaries sim-binary injected-bugs fuzz-targets
+    dev-binary debug-binary test-binaries sim-binary injected-bugs fuzz-targets
+
+# With huge pages, the compiler's allocator causes fewer page faults.
+dev-binary debug-binary test-binaries test: export MALLOC_CONF ?= thp:always,metadata_thp:always
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
 	    printf '  make %-10s %s\n' "$$name" "$$text"; done
 
-dev: debug-binary ## build without optimisation and run `tributary dev`: ARGS="--demo --data DIR --port-offset N"
+dev: dev-binary ## build without optimisation, Kubernetes and Kafka, and run `tributary dev`: ARGS="--demo --data DIR --port-offset N"
 	@$(WITH_ENV); exec "$$CARGO_TARGET_DIR/debug/tributary" dev $(ARGS)
 
-cluster: debug-binary ## run cores and edges as processes on this machine: CORES=3 EDGES=2 DIR=./cluster DEMO=1
+cluster: dev-binary ## run cores and edges as processes on this machine: CORES=3 EDGES=2 DIR=./cluster DEMO=1
 	@$(WITH_ENV); \
 	    exec deploy/cluster --binary "$$CARGO_TARGET_DIR/debug/tributary" --cores $(CORES) --edges $(EDGES) --dir "$(DIR)" \
 	    $(if $(filter-out 0,$(DEMO)),--demo) $(ARGS)
@@ -66,10 +72,10 @@ dist: ## build the archives, packages, symbols and container images of a release
 	@binaries=(); for architecture in $(ARCH); do binary=$$(deploy/dist/compile "$$architecture"); binaries+=("$$binary"); done; \
 	    $(WITH_ENV); deploy/dist/pack --packages "$${binaries[@]}" "$(DIST)"
 
-test: ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of_a_name
+test: ## run the product's Rust tests, with cargo-nextest if it is installed: ARGS=part_of_a_name
 	@.ci/setup; $(WITH_ENV); if cargo nextest --version >/dev/null 2>&1; \
-	    then cargo nextest run --config-file .ci/nextest.toml $(CARGO_FLAGS) $(CRATES) --no-fail-fast $(ARGS); \
-	    else cargo test $(CARGO_FLAGS) $(CRATES) --tests --no-fail-fast $(ARGS); fi
+	    then cargo nextest run --config-file .ci/nextest.toml $(CARGO_FLAGS) $(FIRST_RUN) --no-fail-fast $(ARGS); \
+	    else cargo test $(CARGO_FLAGS) $(FIRST_RUN) --tests --no-fail-fast $(ARGS); fi
 
 # cargo-nextest names the ignored tests at its end. With a filter it would also name all tests that do not match.
 test: export NEXTEST_FINAL_STATUS_LEVEL = $(if $(ARGS),fail,skip)
@@ -85,6 +91,7 @@ lint: ## check formatting, dependencies, Python and shell scripts, and the produ
 
 lint-all: lint ## also check tests, tools and the simulator with clippy, and the links in doc comments
 	@.ci/setup kafka; $(WITH_ENV); cargo clippy $(CARGO_FLAGS) $(CRATES) --all-targets --features tributary-node/kafka -- -D warnings
+	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) --no-default-features --all-targets -- -D warnings
 	@$(WITH_ENV); sim_cargo clippy $(CARGO_FLAGS) -p tributary-sim --all-targets -- -D warnings
 	@$(WITH_ENV); cargo doc $(CARGO_FLAGS) $(CRATES) --no-deps --document-private-items
 
@@ -111,22 +118,25 @@ fixtures: ## record the data folders and the interfaces of a release in testing/
 
 # The builds that the targets above and testing/builds.py ask for.
 
+dev-binary:
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(FIRST_RUN) $(DEBUG_BINARY)
+
 debug-binary:
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(DEBUG_BINARY)
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(CRATES) $(DEBUG_BINARY)
 
 test-binaries:
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(DEBUG_BINARY) --tests
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(CRATES) $(DEBUG_BINARY) --tests
 
 sim-binary:
 	@.ci/setup; $(WITH_ENV); sim_cargo build $(CARGO_FLAGS) -p tributary-sim
 
 injected-bugs:
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(DEBUG_BINARY) --features tributary-node/injected-bugs \
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(CRATES) $(DEBUG_BINARY) --features tributary-node/injected-bugs \
 	    --target-dir "$$CARGO_TARGET_DIR/injected-bugs"
 
 # Rust and C code get coverage counters, which the system's zstd lacks. With an explicit target, build scripts get none.
 fuzz-targets:
 	@.ci/setup; command -v clang >/dev/null || .ci/setup packages clang
-	@$(WITH_ENV); unset ZSTD_SYS_USE_PKG_CONFIG; RUSTFLAGS="$(FUZZ_FLAGS)" CC="ccache clang" CFLAGS=-fsanitize=fuzzer-no-link \
+	@$(WITH_ENV); unset ZSTD_SYS_USE_PKG_CONFIG; RUSTFLAGS="$(FUZZ_FLAGS)" CC="$$(command -v ccache) clang" CFLAGS=-fsanitize=fuzzer-no-link \
 	    CARGO_BUILD_BUILD_DIR="$$CARGO_BUILD_BUILD_DIR/fuzz" cargo build $(CARGO_FLAGS) --profile fuzz -p tributary-fuzz \
 	    --target host-tuple --target-dir "$$CARGO_TARGET_DIR/fuzz"

@@ -1,4 +1,4 @@
-"""Checks that the builds which are tested have the same cargo features as the release.
+"""Checks that the builds which are tested have the same cargo features as the release, and as each other.
 
 The arguments select the packages of the optimised build.
 """
@@ -23,6 +23,13 @@ def main():
         f"The feature {feature} of {crate} differs between the release and {build}. See {LIST}."
         for build, crates in tested.items()
         for crate, feature in differences(release, crates, allowed)
+    ]
+    first_run = features("--no-default-features", "--edges", "normal,dev")
+    complaints += [
+        f"The feature {feature} of {crate} differs between `make test` and the gate, so the crate is compiled twice. "
+        "Add it to the dev-dependencies in node/Cargo.toml."
+        for crate, feature in differences(first_run, tested["the tests"], {})
+        if not crate.startswith("tributary-")
     ]
     sys.exit("\n".join(complaints) or 0)
 

@@ -10,7 +10,8 @@ from testing import builds, skips
 from testing.ci.run import CHECKOUT, Skipped, command
 from testing.harness import ROOT, processes, write_file
 
-OPTIONS = "--locked", "--workspace", "--exclude", "tributary-sim"
+# `--lib` adds the tests of node/kubernetes, which `make test` leaves out.
+OPTIONS = "--locked", "--workspace", "--exclude", "tributary-sim", "--lib", "--tests"
 CONFORMANCE = CHECKOUT.parent / "shared/conformance"
 
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tributary_edge::Pods;
-use tributary_kubernetes::{ApiError, connect};
 use tributary_runtime::TaskGroup;
 
+use super::api::{self, ApiError, connect};
 use crate::health::Health;
 
 /// Returns the pods, if `kubernetes.attributes` is set. The node is not ready until it knows them.
@@ -19,7 +19,7 @@ pub(crate) fn watch_pods(
     }
     let pods = Arc::new(Pods::default());
     let not_ready = health.not_ready("pods", "the node does not know the pods yet: see its log");
-    let watch = tributary_kubernetes::watch_pods(connect()?, pods.clone(), Box::new(not_ready));
+    let watch = api::watch_pods(connect()?, pods.clone(), Box::new(not_ready));
     stage.spawn_endless("the watch of pods", watch);
     Ok(Some(pods))
 }

@@ -17,12 +17,12 @@ use tributary_admin_proto::KeyInfo;
 use tributary_client::check_key;
 use tributary_config::{Config, TenantFile};
 use tributary_core::CoreHandle;
-use tributary_kubernetes::Installation;
 use tributary_metadata::{Actor, AuditOwner};
 use tributary_model::Tenant;
 use tributary_raft::AuditScope;
 use tributary_rules::FileChange;
 
+use super::api::Installation;
 use crate::health::ComponentHealth;
 
 const READ_EVERY: Duration = Duration::from_secs(5);

@@ -19,11 +19,11 @@ use tracing::{error, info, warn};
 use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_control::Control;
 use tributary_identity::{JoinToken, NodeIdentity};
-use tributary_kubernetes::{ApiError, Installation};
 use tributary_link::pki::{PeerName, TrustedCas, fingerprint_of};
 use tributary_raft::Cluster;
 use tributary_runtime::Budget;
 
+use super::api::{ApiError, Installation};
 use crate::admin::status;
 use crate::health::NotReady;
 
