@@ -108,10 +108,10 @@ def file_hashes(root=ROOT):
 
 
 def setup():
-    return command(".ci/setup", "lint") and command(".ci/setup", "nextest") and make_room()
+    return command(".ci/setup", "lint") and command(".ci/setup", "nextest") and free_space()
 
 
-def make_room():
+def free_space():
     """Cargo never deletes what it has built for older commits. Each of its folders has a limit of its own."""
     metadata = processes.run(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT).stdout
     members = [f"--package={package['name']}" for package in json.loads(metadata)["packages"]]
@@ -130,5 +130,5 @@ def make_room():
 def is_too_large(folder):
     mib = int(processes.run(["du", "-sm", folder], fails=None).stdout.split()[0]) if folder.exists() else 0
     if mib > MAX_BUILD_FOLDER_MIB:
-        print(f"Making room in {folder}, which has {mib} MiB.")
+        print(f"Freeing space in {folder}, which has {mib} MiB.")
     return mib > MAX_BUILD_FOLDER_MIB
