@@ -124,7 +124,7 @@ fn sample_fragments((index, sample): (usize, Sample)) -> Vec<Fragment> {
     let mut fragments = vec![labels_fragment(index, labels)];
     match histogram {
         Some(histogram) => {
-            fragments.extend(histogram_fragments(r#","histogram":"#, time, &histogram))
+            fragments.extend(histogram_fragments(r#","histogram":"#, time, &histogram));
         }
         None => {
             let content = Content::Point(time, value);
