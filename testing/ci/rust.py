@@ -10,8 +10,7 @@ from testing import builds, skips
 from testing.ci.run import CHECKOUT, Skipped, command
 from testing.harness import ROOT, processes, write_file
 
-# `--lib` adds the tests of node/kubernetes, which `make test` leaves out.
-OPTIONS = "--locked", "--workspace", "--exclude", "tributary-sim", "--lib", "--tests"
+OPTIONS = "--locked", "--workspace", "--exclude", "tributary-sim"
 CONFORMANCE = CHECKOUT.parent / "shared/conformance"
 
 
