@@ -28,9 +28,9 @@ OPTIMISED := -p tributary-node -p tributary-bench -p tributary-microbench -p tri
 # `--examples` builds nothing, but gives the libraries the features that they have in tests. So the binary and the tests
 # share all that they compile.
 DEBUG_BINARY := --bin tributary --examples
-# `make dev` and `make test` select the product's crates, and leave the client for Kubernetes out of the node. Only the
-# gate lets openraft validate its whole state at each access. Decision 0106 explains both.
-FIRST_RUN := --no-default-features --config profile.dev.package.validit.debug-assertions=false
+# `make dev` and `make test` select the product's crates, and leave the client for Kubernetes out of the node. They
+# also leave the assertions of most third-party libraries to the gate. Decision 0106 explains both.
+FIRST_RUN := --no-default-features --config .ci/first-run.toml
 FUZZ_FLAGS := -Ccodegen-units=1 -Cpasses=sancov-module \
     $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares)
 
