@@ -31,13 +31,15 @@ const WAITING_BYTES: usize = 48 << 20;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * WAITING_BYTES as u32;
 /// The maximum number of connections of one edge. A further one closes the oldest.
 const MAX_CONNECTIONS: usize = 4;
+/// The name under which forwarded proposals hold memory. No peer can have it.
+const FORWARDED: &str = "forwarded proposals";
 
 /// The memory for the requests that a core serves.
 pub struct RequestMemory {
     /// The pools for requests of cores. They are separate because proposals of edges wait for
     /// messages between cores, and must not block them.
-    of_cores: Pools,
-    of_edges: Pools,
+    core_pools: Pools,
+    edge_pools: Pools,
     edges: Mutex<BTreeMap<PeerKey, Weak<PeerBudget>>>,
 }
 
@@ -69,15 +71,15 @@ impl RequestMemory {
     pub fn new(bytes: usize) -> Self {
         let pool = || Budget::new(bytes.max(Self::MIN_BYTES) / POOLS);
         let pools = || Pools { received: pool(), inflated: pool() };
-        RequestMemory { of_cores: pools(), of_edges: pools(), edges: Mutex::default() }
+        RequestMemory { core_pools: pools(), edge_pools: pools(), edges: Mutex::default() }
     }
 
     pub fn budgets(&self) -> Vec<NamedBudget> {
         vec![
-            self.of_cores.received.named("link_cores_received_bytes"),
-            self.of_cores.inflated.named("link_cores_inflated_bytes"),
-            self.of_edges.received.named("link_edges_received_bytes"),
-            self.of_edges.inflated.named("link_edges_inflated_bytes"),
+            self.core_pools.received.named("link_cores_received_bytes"),
+            self.core_pools.inflated.named("link_cores_inflated_bytes"),
+            self.edge_pools.received.named("link_edges_received_bytes"),
+            self.edge_pools.inflated.named("link_edges_inflated_bytes"),
         ]
     }
 
@@ -87,7 +89,7 @@ impl RequestMemory {
             connection.set_receive_window(u32::MAX.into());
             return PeerBudget::new(
                 name.to_string().into(),
-                &self.of_cores,
+                &self.core_pools,
                 Share::All,
                 usize::MAX,
             );
@@ -103,8 +105,12 @@ impl RequestMemory {
         if let Some(known) = edges.get(&name).and_then(Weak::upgrade) {
             return known;
         }
-        let peer =
-            PeerBudget::new(name.clone(), &self.of_edges, Share::AtMost(EDGE_BYTES), WAITING_BYTES);
+        let peer = PeerBudget::new(
+            name.clone(),
+            &self.edge_pools,
+            Share::AtMost(EDGE_BYTES),
+            WAITING_BYTES,
+        );
         edges.insert(name, Arc::downgrade(&peer));
         peer
     }
@@ -145,6 +151,14 @@ impl PeerBudget {
         Ok(self.pools.received.acquire_for(&self.name, self.share, bytes).await)
     }
 
+    /// Waits until a proposal that another core has forwarded may be read. It keeps its memory until
+    /// it is replicated, and replication needs the same pool on the other cores. So the forwarded
+    /// proposals of all cores together get only half of the pool.
+    pub(crate) async fn receive_forwarded(&self, bytes: usize) -> Permit<PeerKey> {
+        let pool = &self.pools.received;
+        pool.acquire_for(&FORWARDED.into(), Share::AtMost(pool.capacity() / 2), bytes).await
+    }
+
     /// Waits until a request may be inflated to this size.
     pub(crate) async fn inflate(&self, bytes: usize) -> Permit<PeerKey> {
         let bytes = bytes.min(LARGEST_FRAME_BYTES);
@@ -172,6 +186,17 @@ mod tests {
         assert_eq!(refused, 100 - WAITING_BYTES / STREAM_WINDOW_BYTES);
         assert!(honest.receive(EDGE_BYTES).await.is_ok());
         drop(honest.inflate(EDGE_BYTES).await);
+    }
+
+    #[test]
+    fn forwarded_proposals_leave_memory_for_replication() {
+        let memory = RequestMemory::new(0);
+        let [first, second] = ["core/1", "core/2"]
+            .map(|name| PeerBudget::new(name.into(), &memory.core_pools, Share::All, usize::MAX));
+        let _forwarded = first.receive_forwarded(50 << 20).now_or_never().unwrap();
+        let mut waiting = Box::pin(second.receive_forwarded(50 << 20));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        assert!(second.receive(LARGEST_FRAME_BYTES).now_or_never().is_some());
     }
 
     #[test]

@@ -56,11 +56,21 @@ pub async fn read_content<M: Message + Default>(
     stream: &mut (impl AsyncRead + Unpin),
     lengths: Lengths,
 ) -> io::Result<(M, Bytes)> {
-    let message = M::decode(read_bytes(stream, lengths.message).await?).map_err(invalid)?;
+    let message = read_message(stream, lengths.message).await?;
     Ok((message, read_bytes(stream, lengths.bulk).await?))
 }
 
-async fn read_bytes(stream: &mut (impl AsyncRead + Unpin), length: usize) -> io::Result<Bytes> {
+pub(crate) async fn read_message<M: Message + Default>(
+    stream: &mut (impl AsyncRead + Unpin),
+    length: usize,
+) -> io::Result<M> {
+    M::decode(read_bytes(stream, length).await?).map_err(invalid)
+}
+
+pub(crate) async fn read_bytes(
+    stream: &mut (impl AsyncRead + Unpin),
+    length: usize,
+) -> io::Result<Bytes> {
     let mut bytes = vec![0; length];
     stream.read_exact(&mut bytes).await.map_err(io::Error::other)?;
     Ok(bytes.into())

@@ -141,9 +141,9 @@ impl Handshakes {
             return None;
         }
         let new = Arc::new(incoming.remote_address().ip());
-        let of_address = self.0.iter().filter_map(Weak::upgrade).filter(|other| *other == new);
+        let from_address = self.0.iter().filter_map(Weak::upgrade).filter(|other| *other == new);
         // A connection that is dropped is refused.
-        (self.0.len() < MAX_HANDSHAKES && of_address.count() < 2 * FEW_HANDSHAKES).then(|| {
+        (self.0.len() < MAX_HANDSHAKES && from_address.count() < 2 * FEW_HANDSHAKES).then(|| {
             self.0.push(Arc::downgrade(&new));
             (incoming, new)
         })
@@ -214,12 +214,23 @@ impl Shared {
         if lengths.bulk > 0 && self.service.is_removed(peer) {
             return Err(io::Error::other("the node was removed"));
         }
-        let is_small = lengths.bulk == 0 && lengths.message <= SMALL_BYTES;
         let bytes = lengths.message + lengths.bulk;
-        let received = if is_small { None } else { Some(budget.receive(bytes).await?) };
-        let content =
-            timeout(BULK_TIMEOUT, frame::read_content::<LinkRequest>(&mut receive, lengths));
-        let (request, bulk) = content.await.map_err(io::Error::other)??;
+        let mut received = None;
+        if lengths.message > SMALL_BYTES {
+            received = Some(budget.receive(bytes).await?);
+        }
+        let message = timeout(BULK_TIMEOUT, frame::read_message(&mut receive, lengths.message));
+        let request: LinkRequest = message.await.map_err(io::Error::other)??;
+        if received.is_none() && lengths.bulk > 0 {
+            received = Some(match request.kind {
+                Some(RequestKind::Forward(_)) if peer.name.is_core() => {
+                    budget.receive_forwarded(bytes).await
+                }
+                _ => budget.receive(bytes).await?,
+            });
+        }
+        let bulk = timeout(BULK_TIMEOUT, frame::read_bytes(&mut receive, lengths.bulk));
+        let bulk = bulk.await.map_err(io::Error::other)??;
         let inflated =
             match request.kind.as_ref().map(|kind| self.service.inflated_bytes(kind, &bulk)) {
                 None | Some(0) => None,
