@@ -104,6 +104,8 @@ impl Exports {
 
     pub(crate) async fn release(&self, name: &str) -> Result<()> {
         let _lock = self.lock.lock().await;
+        // An earlier attempt may have failed after it had renamed the export.
+        self.disk.remove_dir(REMOVED_DIR).await?;
         let dir = self.find(name).await?;
         Ok(self.remove(&dir).await?)
     }
