@@ -12,8 +12,8 @@ const LINES_PER_WINDOW: u32 = 20;
 /// Known callers have a budget of their own, so that strangers cannot hide their attempts.
 #[derive(Default)]
 pub struct RefusalLog {
-    of_known: Mutex<Budget>,
-    of_strangers: Mutex<Budget>,
+    known: Mutex<Budget>,
+    strangers: Mutex<Budget>,
 }
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ struct Budget {
 impl RefusalLog {
     /// `actor` is empty if the request has no valid credential.
     pub fn log(&self, actor: &str, address: &str, path: &str, reason: &str) {
-        let budget = if actor.is_empty() { &self.of_strangers } else { &self.of_known };
+        let budget = if actor.is_empty() { &self.strangers } else { &self.known };
         let Some(suppressed) = budget.lock().take() else { return };
         let [path, reason] = [path, reason].map(|text| format!("{text:.300}"));
         info!(actor, address, path, outcome = "refused", reason, suppressed, "audit");

@@ -28,7 +28,7 @@ pub(crate) struct Admission {
     running: Budget<Tenant>,
     /// Counts the requests of each tenant for its limit `concurrent_queries`, which includes large
     /// ones.
-    of_tenants: Budget<Tenant>,
+    per_tenant: Budget<Tenant>,
     memory_bytes: usize,
     access: Arc<Access>,
 }
@@ -57,7 +57,7 @@ impl Admitted {
 pub(super) struct Running {
     pub(super) admitted: Admitted,
     account: Arc<Account>,
-    _of_tenant: Permit<Tenant>,
+    _tenant_slot: Permit<Tenant>,
 }
 
 impl Drop for Running {
@@ -72,7 +72,7 @@ impl Admission {
         Admission {
             queue: Budget::new(options.max_running + options.max_waiting),
             running: Budget::new(options.max_running),
-            of_tenants: Budget::new(usize::MAX),
+            per_tenant: Budget::new(usize::MAX),
             memory_bytes: options.memory_bytes,
             access,
         }
@@ -112,13 +112,13 @@ impl Admission {
         };
         let limit = self.access.tenant_registry().limits(tenant).concurrent_queries;
         let own = limit.map_or(Share::All, |limit| Share::AtMost(limit as usize));
-        let of_tenant = acquire(&self.of_tenants, own).await;
+        let tenant_slot = acquire(&self.per_tenant, own).await;
         let share = limit.map_or_else(|| self.access.share(tenant), |_| Share::All);
         let running = Arc::new(Mutex::new(Some(acquire(&self.running, share).await)));
         let account = self.access.account(tenant);
         account.running_queries.add(1);
         let admitted = Admitted { running };
-        Running { admitted, account, _of_tenant: of_tenant }
+        Running { admitted, account, _tenant_slot: tenant_slot }
     }
 }
 

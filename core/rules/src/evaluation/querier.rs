@@ -28,7 +28,7 @@ const SLOW_QUERY: Duration = Duration::from_secs(2);
 /// that they cannot delay the others.
 pub(crate) struct Permits {
     all: Budget,
-    of_slow: Budget,
+    slow_slots: Budget,
     /// The hashes of the queries that are slow, each with its tenant.
     slow: Mutex<BTreeSet<u64>>,
 }
@@ -36,8 +36,8 @@ pub(crate) struct Permits {
 impl Permits {
     pub(crate) fn new(slots: usize, metrics: Arc<BudgetMetrics>) -> Self {
         let all = Budget::with_metrics(slots, metrics);
-        let of_slow = Budget::new(slots.div_ceil(2));
-        Permits { all, of_slow, slow: Mutex::default() }
+        let slow_slots = Budget::new(slots.div_ceil(2));
+        Permits { all, slow_slots, slow: Mutex::default() }
     }
 
     pub(crate) async fn run<T>(
@@ -50,7 +50,7 @@ impl Permits {
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
         let waiting = debug_span!(target: TARGET, "wait_for_slot");
-        let _of_slow = if was_slow { Some(self.of_slow.acquire(1).await) } else { None };
+        let _slow_slot = if was_slow { Some(self.slow_slots.acquire(1).await) } else { None };
         let _slot = self.all.acquire(1).await;
         drop(waiting);
         let began = Instant::now();

@@ -85,7 +85,7 @@ pub async fn accept_loop<S: ConnectionService>(
     let max_connections = options.max_connections.clamp(1, Semaphore::MAX_PERMITS);
     let permits = Arc::new(Semaphore::new(max_connections));
     let slots = ConnectionSlots::new();
-    // The listeners take turns, so a flood on one cannot starve the others.
+    // The listeners are polled round-robin, so a flood on one cannot starve the others.
     let mut admitted = stream::SelectAll::new();
     for port in ports {
         let tls = TlsAcceptor::new(&options.tls, port.alpn);
