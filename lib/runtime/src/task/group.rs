@@ -13,9 +13,10 @@ use super::failure::TaskFailure;
 use super::handle::{Task, catch_failure};
 use crate::{Backoff, Shutdown};
 
-/// The backoff before a task is restarted. It is reset once the task has run for `MAX_BACKOFF`.
+/// The backoff before a task is restarted. It is reset once the task has run for `MAX_BACKOFF`. That
+/// is short, since the requests of all tenants may wait for the task meanwhile.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), MAX_BACKOFF);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The name of the loop that restarts a task.
 const RESTARTER: &str = "the supervisor of a restarting task";
 
