@@ -19,8 +19,10 @@ const POOLS: usize = 4;
 /// The size of the largest legal request. No request counts as more, whatever it claims to be
 /// inflated to.
 const LARGEST_FRAME_BYTES: usize = MAX_REQUEST_BYTES + MAX_BULK_BYTES;
-/// The part of each pool that one edge may hold. A larger request runs alone.
+/// One edge may hold this much of each pool, and no more than the pool divided by `EDGES_PER_POOL`.
+/// A larger request runs alone.
 const EDGE_BYTES: usize = 32 << 20;
+const EDGES_PER_POOL: usize = 8;
 /// QUIC buffers up to about this much of a request that is not read yet.
 const STREAM_WINDOW_BYTES: usize = 5 << 18;
 /// The bytes that QUIC may buffer for an edge's waiting requests. Further requests are rejected,
@@ -105,12 +107,9 @@ impl RequestMemory {
         if let Some(known) = edges.get(&name).and_then(Weak::upgrade) {
             return known;
         }
-        let peer = PeerBudget::new(
-            name.clone(),
-            &self.edge_pools,
-            Share::AtMost(EDGE_BYTES),
-            WAITING_BYTES,
-        );
+        let share = EDGE_BYTES.min(self.edge_pools.received.capacity() / EDGES_PER_POOL);
+        let peer =
+            PeerBudget::new(name.clone(), &self.edge_pools, Share::AtMost(share), WAITING_BYTES);
         edges.insert(name, Arc::downgrade(&peer));
         peer
     }
@@ -186,6 +185,16 @@ mod tests {
         assert_eq!(refused, 100 - WAITING_BYTES / STREAM_WINDOW_BYTES);
         assert!(honest.receive(EDGE_BYTES).await.is_ok());
         drop(honest.inflate(EDGE_BYTES).await);
+    }
+
+    #[test]
+    fn seven_edges_with_a_backlog_do_not_fill_the_least_memory() {
+        let memory = RequestMemory::new(0);
+        let edges = Vec::from_iter((0..8).map(|number| memory.edge(number.to_string().into())));
+        let take = |edge: &Arc<PeerBudget>| edge.receive(1 << 20).now_or_never();
+        let backlogs = edges[1..].iter().flat_map(|edge| std::iter::from_fn(move || take(edge)));
+        let _held = Vec::from_iter(backlogs);
+        assert!(take(&edges[0]).is_some());
     }
 
     #[test]

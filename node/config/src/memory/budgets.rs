@@ -131,7 +131,7 @@ impl Budgets {
                 .clamp(128 * MIB, 512 * MIB)
                 .max(2 * config.receivers.max_request_size.in_memory()),
             flow_control_bytes: (max_connections * MIN_FLOW_CONTROL_BYTES).max(64 * MIB),
-            link_bytes: by_role(flush_bytes.max(RequestMemory::MIN_BYTES), 0),
+            link_bytes: by_role((flush_bytes / 2).max(RequestMemory::MIN_BYTES), 0),
             head_bytes: by_role(head, 0),
             index_cache_bytes: by_role((pool / 16).clamp(4 * MIB, GIB), 0),
             active_series_bytes: by_role(pool / 16, 0),
