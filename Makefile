@@ -61,7 +61,7 @@ optimised: ## build for benchmarks and long suites: as `make build`, but increme
 	    cargo build $(CARGO_FLAGS) --release $(OPTIMISED) $(addprefix --bin ,$(PROGRAMS)) --target-dir "$$CARGO_TARGET_DIR/optimised"
 
 install: build ## install the release binary: BIN=/usr/local/bin
-	@$(WITH_ENV); install "$$CARGO_TARGET_DIR/release/tributary" "$(BIN)"; \
+	@$(WITH_ENV); install -D "$$CARGO_TARGET_DIR/release/tributary" "$(BIN)/tributary"; \
 	    if [ -n "$${ROCKSDB_LIB_DIR:-}" ]; then \
 	        install -D -m 644 "$$ROCKSDB_LIB_DIR/librocksdb.so" "$(BIN)/../lib/tributary/librocksdb.so"; fi
 
