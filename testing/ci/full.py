@@ -123,10 +123,14 @@ def rust_steps(options):
         selection = "binary_id(=tributary-store::store) & test(histories::)"
         return rust.run("--profile=full", "-E", selection, HISTORIES=str(400 * options.scale), SEED=str(options.seed))
 
+    def doctests():
+        return command("cargo", "test", "--doc", "--workspace", "--exclude=tributary-sim")
+
     minutes = 10 * options.scale
     fresh_seeds = f"--time={minutes}m", "--scripts", f"--start={options.seed}"
     return [
         Step("lint", (), 8, lambda: command("make", "lint-all")),
+        Step("doctests", ("tests",), 1, doctests),
         Step("advisories", (), 0.5, advisories),
         Step("test", ("tests",), 23, lambda: rust.run("--profile=full", TEST_SCALE=str(4 * options.scale))),
         Step("histories", ("tests",), 21, histories),
