@@ -28,7 +28,7 @@ pub(crate) use edges::same_answer_again::same_answer_again;
 pub(crate) use losses_are_reported::{AllowedLosses, losses_are_reported};
 pub(crate) use observed::{Exchange, Observed};
 pub(crate) use raft_is_safe::RaftHistory;
-pub(crate) use registries_agree::{Entry, registries_agree};
+pub(crate) use registries_agree::{Entry, registries_agree, registry_survives};
 pub(crate) use remote_write_has_no_gap::{RemoteStore, remote_write_has_no_gap};
 pub(crate) use rules_run_once::{Delivered, RULES, rules_run_once};
 pub(crate) use shards::acked_batches_stay::{acked_batches_stay, acked_metrics_stay};

@@ -31,7 +31,7 @@ impl Entry {
 /// `promised` says whether each entry must exist.
 pub(crate) async fn registries_agree(
     of_all_nodes: impl Fn() -> Vec<Arc<TenantRegistry>>,
-    promised: BTreeMap<Entry, bool>,
+    promised: &BTreeMap<Entry, bool>,
 ) -> Result<(), Violation> {
     let began = Instant::now();
     let tenant_registry = loop {
@@ -46,10 +46,31 @@ pub(crate) async fn registries_agree(
         }
         sleep(Duration::from_millis(100)).await;
     };
-    for (entry, must_exist) in promised {
-        if entry.is_in(&tenant_registry) != must_exist {
-            return violated(NAME, format!("the acknowledged change of {entry:?} is lost"));
-        }
+    match broken_promise(&tenant_registry, promised) {
+        Some(entry) => violated(NAME, format!("the acknowledged change of {entry:?} is lost")),
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// `registry` is that of an edge which had all changes, and has restarted without reaching a core.
+pub(crate) fn registry_survives(
+    edge: &str,
+    registry: &TenantRegistry,
+    promised: &BTreeMap<Entry, bool>,
+) -> Result<(), Violation> {
+    match broken_promise(registry, promised) {
+        Some(entry) => violated(
+            "an edge remembers tenants and API keys",
+            format!("{edge} has forgotten the change of {entry:?}"),
+        ),
+        None => Ok(()),
+    }
+}
+
+fn broken_promise<'a>(
+    registry: &TenantRegistry,
+    promised: &'a BTreeMap<Entry, bool>,
+) -> Option<&'a Entry> {
+    let broken = promised.iter().find(|(entry, must_exist)| entry.is_in(registry) != **must_exist);
+    broken.map(|(entry, _)| entry)
 }

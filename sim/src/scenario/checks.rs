@@ -26,8 +26,8 @@ const RULES_PERIOD_MS: i64 = 20_000;
 const SLOW_RULES_LATENCY: Duration = Duration::from_millis(100);
 
 impl World {
-    /// Waits until the cluster has healed, restarts the edges to check what they remember, and then
-    /// checks the final result.
+    /// Checks that the cluster heals by itself. Only then do nodes restart, since a restart would
+    /// cure whatever is stuck. The final checks see what the faults have left on the disks.
     pub(super) async fn heal(&self) -> Result<(), Violation> {
         self.trace.fault("all faults are over");
         self.clients.edges.iter().for_each(|edge| edge.clock.step_to(0));
@@ -35,24 +35,43 @@ impl World {
         self.cores.finish_rebuilds().await;
         self.cores.settle().await;
         sleep(AFTERMATH).await;
-        self.cores.settle().await;
-        // The final checks then also see what the faults have left on the disks.
+        Box::pin(self.check_recovery()).await?;
+
         for CoreNode { machine, .. } in self.cores.in_use().filter(|_| one_in(2)) {
             self.trace.fault(format_args!("{} restarts", machine.name));
             machine.lose_power();
             machine.come_up();
         }
         self.cores.settle().await;
-        let settled_ms = now_ms();
-        invariants::clients_get_through(self.clients.are_done(RECOVERY).await.err().unwrap_or(0))?;
         for edge in 0..self.clients.edges.len() {
+            if self.plan.has(Fault::Tenants) {
+                self.restart_offline(edge).await?;
+            }
             for _ in 0..between(0..4) {
                 self.ask_again(edge).await?;
             }
         }
+        let complete_to_ms = Box::pin(self.check_recovery()).await?;
+        self.check_counts(complete_to_ms).await
+    }
+
+    /// Checks that every part works without being restarted. Returns the time up to which all
+    /// shards are complete.
+    async fn check_recovery(&self) -> Result<i64, Violation> {
+        self.cores.settle().await;
+        let settled_ms = now_ms();
+        invariants::clients_get_through(self.clients.are_done(RECOVERY).await.err().unwrap_or(0))?;
         let lives = [self.life_of(0).await?, self.life_of(1).await?];
-        self.check_counts(&lives).await?;
-        for edge in &self.clients.edges {
+        let last = self.clients.oracle.borrow().greatest_tally().windows().pop_last();
+        let complete_to_ms = last.map_or(0, |end| end.0);
+        let live = lives.iter().map(|life| life.producer).collect();
+        let healed =
+            Healed { complete_to_ms, live, flushed_at_ms: all_flushed_at_ms(complete_to_ms) };
+        for core in self.cores.in_use() {
+            invariants::heals(&core.handle(), &healed, &self.observed).await?;
+        }
+        for (edge, life) in self.clients.edges.iter().zip(&lives) {
+            invariants::journal_is_let_go(edge.region, life.handle.metrics()).await?;
             invariants::acked_is_forwarded(edge.region, &edge.destination).await?;
         }
         let registries = || {
@@ -60,11 +79,31 @@ impl World {
                 self.cores.in_use().map(|core| core.handle().cluster.access().tenant_registry());
             of_cores.chain(lives.iter().map(|life| life.access.tenant_registry())).collect()
         };
-        invariants::registries_agree(registries, self.promised.take()).await?;
+        let promised = self.promised.borrow().clone();
+        invariants::registries_agree(registries, &promised).await?;
         if self.plan.has(Fault::Rules) {
             Box::pin(self.check_rules(settled_ms)).await?;
         }
-        Ok(())
+        if self.cores.surroundings.backup().is_some()
+            && !self.observed.destructive_faults().has_lost_objects
+        {
+            self.cores.await_backup().await;
+        }
+        Ok(complete_to_ms)
+    }
+
+    /// Restarts an edge while it reaches no core. It has to know what it has learnt of tenants and
+    /// API keys.
+    async fn restart_offline(&self, edge: usize) -> Result<(), Violation> {
+        let machine = &self.clients.edges[edge].machine;
+        let blocked = &self.cores.surroundings.network.blocked;
+        self.trace.fault(format_args!("{} restarts offline", machine.name));
+        blocked.lock().extend(self.cores.in_use().map(|core| (machine.ip, core.machine.ip)));
+        machine.lose_power();
+        machine.come_up();
+        let registry = self.life_of(edge).await?.access.tenant_registry();
+        blocked.lock().clear();
+        invariants::registry_survives(&machine.name, &registry, &self.promised.borrow())
     }
 
     async fn check_rules(&self, settled_ms: i64) -> Result<(), Violation> {
@@ -119,19 +158,8 @@ impl World {
         Ok(complete_ms)
     }
 
-    async fn check_counts(&self, lives: &[Life]) -> Result<(), Violation> {
+    async fn check_counts(&self, complete_to_ms: i64) -> Result<(), Violation> {
         let oracle = &self.clients.oracle;
-        let last = oracle.borrow().greatest_tally().windows().pop_last();
-        let complete_to_ms = last.map_or(0, |end| end.0);
-        let live = lives.iter().map(|life| life.producer).collect();
-        let healed =
-            Healed { complete_to_ms, live, flushed_at_ms: all_flushed_at_ms(complete_to_ms) };
-        for core in self.cores.in_use() {
-            invariants::heals(&core.handle(), &healed, &self.observed).await?;
-        }
-        for (edge, life) in self.clients.edges.iter().zip(lives) {
-            invariants::journal_is_let_go(edge.region, life.handle.metrics()).await?;
-        }
         let stores =
             Vec::from_iter(self.cores.in_use().map(|core| core.handle().cluster.store().clone()));
         invariants::replicas_are_alike(&stores).await?;
