@@ -70,6 +70,11 @@ impl SimDisk {
         trouble.begin(&self.memory);
     }
 
+    /// Excuses the failures of the node that [`Trap::fail`] causes, until the trouble ends.
+    pub(crate) fn begin_aimed_errors(&self) {
+        self.set_health(Health::Troubled);
+    }
+
     pub(crate) fn end_trouble(&self) {
         self.set_health(Health::WellSince(Instant::now()));
         Trouble::end(&self.memory);

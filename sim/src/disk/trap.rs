@@ -1,4 +1,4 @@
-//! Stops a node just before or just after a chosen write of its disk.
+//! Stops a node just before or just after a chosen write of its disk, or makes that write fail.
 //!
 //! The moments between a write and its sync are few milliseconds in many seconds: a crash at a
 //! random time hardly meets them, one at a random step does. The chosen step never returns, and the
@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tributary_disk::{DiskError, ErrorKind, Result};
 
 use crate::random::one_in;
 
@@ -27,22 +28,34 @@ pub(crate) enum Step {
 
 #[derive(Default)]
 struct Inner {
-    /// The chosen step, and the task that waits for its description.
-    set: Option<(Step, oneshot::Sender<String>)>,
+    crash: Aim,
+    error: Aim,
     /// How often each kind of step has occurred. A kind has a name, and a path without numbers.
     counts: BTreeMap<(&'static str, bool, String), u32>,
 }
+
+/// The chosen step, and the task that waits for its description.
+#[derive(Default)]
+struct Aim(Option<(Step, oneshot::Sender<String>)>);
 
 impl Trap {
     /// Sets the trap, and waits until the node is stopped. Returns where that is.
     pub(crate) async fn set(&self, step: Step) -> String {
         let (sender, sprung) = oneshot::channel();
-        self.0.lock().set = Some((step, sender));
+        self.0.lock().crash = Aim(Some((step, sender)));
         sprung.await.unwrap_or_default()
     }
 
     pub(crate) fn unset(&self) {
-        self.0.lock().set = None;
+        self.0.lock().crash = Aim::default();
+    }
+
+    /// Waits until an operation has returned an error at a step, and returns where that is. After
+    /// the step that follows an operation, the operation has taken effect all the same.
+    pub(crate) async fn fail(&self, step: Step) -> String {
+        let (sender, sprung) = oneshot::channel();
+        self.0.lock().error = Aim(Some((step, sender)));
+        sprung.await.unwrap_or_default()
     }
 
     /// Runs an operation on a path, with a step before it and one after it.
@@ -50,36 +63,49 @@ impl Trap {
         &self,
         name: &'static str,
         path: &str,
-        operation: impl Future<Output = T>,
-    ) -> T {
-        self.step(name, false, path).await;
+        operation: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        self.step(name, false, path).await?;
         let result = operation.await;
-        self.step(name, true, path).await;
+        self.step(name, true, path).await?;
         result
     }
 
-    async fn step(&self, name: &'static str, is_done: bool, path: &str) {
-        if self.0.lock().springs(name, is_done, path) {
+    async fn step(&self, name: &'static str, is_done: bool, path: &str) -> Result<()> {
+        let when = if is_done { "after" } else { "before" };
+        let place = || format!("{when} {name} of {path}");
+        let count = self.0.lock().count(name, is_done, path);
+        if self.0.lock().crash.springs(path, count, place) {
             std::future::pending::<()>().await;
         }
+        if self.0.lock().error.springs(path, count, place) {
+            return Err(DiskError::new(ErrorKind::Io, path, "write", "an injected error"));
+        }
+        Ok(())
     }
 }
 
 impl Inner {
-    fn springs(&mut self, name: &'static str, is_done: bool, path: &str) -> bool {
+    /// Counts a step, and returns how often its kind has occurred.
+    fn count(&mut self, name: &'static str, is_done: bool, path: &str) -> u32 {
         let shape = path.replace(|letter: char| letter.is_ascii_hexdigit(), "");
         let count = self.counts.entry((name, is_done, shape)).or_default();
         *count += 1;
-        let sprung = self.set.take_if(|(step, _)| match step {
+        *count
+    }
+}
+
+impl Aim {
+    fn springs(&mut self, path: &str, count: u32, place: impl Fn() -> String) -> bool {
+        let sprung = self.0.take_if(|(step, _)| match step {
             Step::After { steps, under } => {
                 if path.starts_with(*under) {
                     *steps = steps.saturating_sub(1);
                 }
                 *steps == 0
             }
-            Step::Rare { odds } => one_in(*count * *odds),
+            Step::Rare { odds } => one_in(count * *odds),
         });
-        let when = if is_done { "after" } else { "before" };
-        sprung.is_some_and(|(_, sender)| sender.send(format!("{when} {name} of {path}")).is_ok())
+        sprung.is_some_and(|(_, sender)| sender.send(place()).is_ok())
     }
 }

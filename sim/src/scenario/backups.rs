@@ -48,7 +48,7 @@ pub(super) async fn lose_shard(world: &World) {
     let cores = &world.cores;
     let _changing = world.changing_members.lock().await;
     let shard = ShardId(one_of(0..world.plan.shards));
-    let survivor = one_of(cores.in_use());
+    let Some(survivor) = any_of(cores.in_use()) else { return };
     let hit = cores.in_use().filter(|core| core.machine.name != survivor.machine.name || one_in(2));
     let lives = Vec::from_iter(hit.filter_map(|core| Some((&core.machine, core.machine.life()?))));
     world.trace.fault(format_args!(
@@ -100,7 +100,7 @@ pub(super) async fn lose_majority(world: &World) {
         return;
     }
     pause(1..15_000).await;
-    let survivor = one_of(cores.in_use());
+    let Some(survivor) = any_of(cores.in_use()) else { return };
     let others = cores.in_use().filter(|core| core.machine.name != survivor.machine.name);
     let lost = Vec::from_iter(others);
     world.observed.destructive_faults().has_lost_unsaved_data |= world.plan.backup_every_s == 0;

@@ -13,7 +13,7 @@ use crate::cluster::{CoreNode, EdgeNode, Machine, Outage};
 use crate::disk::{FINGERPRINTS, JOURNAL, SHARDS, Step, Trouble};
 use crate::invariants::{self, RECOVERY, Violation};
 use crate::plan::Fault;
-use crate::random::{between, fault_time, one_in, one_of, pause};
+use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
 
 /// Crashes the next edge that closes a producer or learns of a new timeline, within its next writes.
 pub(super) async fn crash_recovering_edge(world: &World, patience: Duration) {
@@ -52,7 +52,7 @@ pub(super) async fn crash_edge(world: &World) {
 }
 
 pub(super) async fn crash_core(world: &World) {
-    let CoreNode { machine, setup } = one_of(world.cores.in_use());
+    let Some(CoreNode { machine, setup }) = any_of(world.cores.in_use()) else { return };
     let Ok(_reserved) = machine.reserved.try_lock() else { return };
     let how = if one_in(2) {
         machine.go_down(Outage::random()).await
@@ -80,7 +80,7 @@ pub(super) async fn blackout(world: &World) {
 }
 
 pub(super) async fn pause_core(world: &World) {
-    let machine = &one_of(world.cores.in_use()).machine;
+    let Some(CoreNode { machine, .. }) = any_of(world.cores.in_use()) else { return };
     let time = fault_time();
     let Ok(_reserved) = machine.reserved.try_lock() else { return };
     world.trace.fault(format_args!("{} is paused for {time:?}", machine.name));
@@ -90,7 +90,7 @@ pub(super) async fn pause_core(world: &World) {
 }
 
 pub(super) async fn slow_disk(world: &World) {
-    let machine = &one_of(world.cores.in_use()).machine;
+    let Some(CoreNode { machine, .. }) = any_of(world.cores.in_use()) else { return };
     let time = fault_time();
     let ms = one_of([50, 500, 8_000]);
     world.trace.fault(format_args!("{}: syncs take up to {ms} ms for {time:?}", machine.name));
@@ -101,7 +101,8 @@ pub(super) async fn slow_disk(world: &World) {
 
 pub(super) async fn fail_core_disk(world: &World) {
     let folders = ["", "log", "log", SHARDS, SHARDS];
-    fail_disk(world, &one_of(world.cores.in_use()).machine, &folders).await;
+    let Some(core) = any_of(world.cores.in_use()) else { return };
+    fail_disk(world, &core.machine, &folders).await;
 }
 
 /// Afterwards the edge has to accept a request without a restart.
@@ -132,11 +133,27 @@ pub(super) fn step_clock(world: &World) {
 }
 
 async fn fail_disk<L>(world: &World, machine: &Machine<L>, folders: &[&'static str]) {
+    if one_in(2) {
+        return fail_rare_write(world, machine).await;
+    }
     let trouble = Trouble::random(folders);
     let time = fault_time();
     world.trace.fault(format_args!("{}: {trouble:?} for {time:?}", machine.name));
     machine.disk.begin(trouble);
     sleep(time).await;
+    machine.disk.end_trouble();
+}
+
+/// Makes single writes fail. Rare kinds of writes are hit as often as frequent ones.
+async fn fail_rare_write<L>(world: &World, machine: &Machine<L>) {
+    let aimed = async {
+        for _ in 0..between(1..4) {
+            let place = machine.disk.trap().fail(Step::Rare { odds: one_of([1, 2, 5]) }).await;
+            world.trace.fault(format_args!("{}: an I/O error {place}", machine.name));
+        }
+    };
+    machine.disk.begin_aimed_errors();
+    let _ = timeout(Duration::from_secs(15), aimed).await;
     machine.disk.end_trouble();
 }
 
