@@ -13,7 +13,7 @@ use crate::trace::Trace;
 use crate::{coverage, entropy, scenario};
 
 /// A run that takes more simulated time than this is stuck.
-const LONGEST: Duration = Duration::from_secs(900);
+const LONGEST: Duration = Duration::from_secs(1200);
 
 pub enum Run {
     Scenario(Box<Plan>),

@@ -62,6 +62,8 @@ pub enum Fault {
     ObjectLosses,
     /// The CA is rotated, and the previous one is withdrawn.
     CaRotations,
+    /// At the end, one core gets a bad link, disk, process or clock, which stays
+    LastingFaults,
 }
 
 #[derive(Clone, Debug)]

@@ -6,6 +6,7 @@ mod cores;
 mod destination;
 mod destructive_faults;
 mod edge;
+mod lasting_fault;
 mod machine;
 mod observed_service;
 mod operator;
@@ -15,6 +16,7 @@ pub(crate) use cores::Cores;
 pub(crate) use destination::SimDestination;
 pub(crate) use destructive_faults::DestructiveFaults;
 pub(crate) use edge::{EdgeNode, GRACE, Life};
+pub(crate) use lasting_fault::LastingFault;
 pub(crate) use machine::{Exit, Machine, Outage};
 pub(crate) use surroundings::RequestFilter;
 

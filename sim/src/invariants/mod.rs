@@ -1,5 +1,5 @@
 //! The invariants, one in each file. Safety invariants are checked continuously under faults, and
-//! liveness invariants once everything has healed.
+//! liveness invariants once everything has healed. `stays_live` checks liveness during faults.
 
 use thiserror::Error;
 
@@ -13,6 +13,7 @@ mod registries_agree;
 mod remote_write_has_no_gap;
 mod rules_run_once;
 mod shards;
+mod stays_live;
 
 pub(crate) use backup_has_all::backup_has_all;
 pub(crate) use edges::acked_is_forwarded::acked_is_forwarded;
@@ -43,6 +44,7 @@ pub(crate) use shards::promql_agrees::promql_agrees;
 pub(crate) use shards::rates_are_exact::{ExpectedRates, rates_are_exact};
 pub(crate) use shards::replicas_are_alike::replicas_are_alike;
 pub(crate) use shards::stays_readable::stays_readable;
+pub(crate) use stays_live::stays_live;
 
 /// An observation that breaks an invariant.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

@@ -40,12 +40,20 @@ const LOSES_RESPONSE_EVERY: usize = 3;
 pub(crate) struct Delivered(Arc<Mutex<Vec<ReceivedAlert>>>);
 
 struct ReceivedAlert {
+    name: String,
     starts_ms: i64,
     ends_ms: i64,
     is_resolved: bool,
 }
 
 impl Delivered {
+    /// Whether an Alertmanager with the right time would show an alert as active now.
+    pub(crate) fn is_firing(&self, name: &str) -> bool {
+        let received = self.0.lock();
+        let latest = received.iter().rfind(|alert| alert.name == name);
+        latest.is_some_and(|alert| (alert.starts_ms..alert.ends_ms).contains(&now_ms()))
+    }
+
     pub(crate) fn target(&self) -> AlertmanagerTarget {
         AlertmanagerTarget {
             url: "http://alertmanager:9093".into(),
@@ -76,7 +84,9 @@ impl AlertmanagerClient for Delivered {
                 |field: &str| alert[field].as_str().and_then(rfc3339::parse).expect("a time");
             let starts_ms = time_ms("startsAt");
             let ends_ms = time_ms("endsAt");
-            received.push(ReceivedAlert { starts_ms, ends_ms, is_resolved: ends_ms <= now_ms() });
+            let name = alert["labels"]["alertname"].as_str().expect("a name").to_owned();
+            let is_resolved = ends_ms <= now_ms();
+            received.push(ReceivedAlert { name, starts_ms, ends_ms, is_resolved });
         }
         if received.len().is_multiple_of(LOSES_RESPONSE_EVERY) {
             Outcome::unavailable(Cause::Connection, "the response is lost")
@@ -129,7 +139,7 @@ pub(crate) async fn rules_run_once(
         }
     }
     let mut resolved = BTreeMap::new();
-    for ReceivedAlert { starts_ms, ends_ms, is_resolved } in delivered.0.lock().iter() {
+    for ReceivedAlert { starts_ms, ends_ms, is_resolved, .. } in delivered.0.lock().iter() {
         let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
         // A slow rule group leaves out timestamps. The samples rule that out only up to `to_ms`.
         let due_end_ms = starts_ms + FIRING_MS.end - FIRING_MS.start;

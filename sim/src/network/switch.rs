@@ -18,6 +18,8 @@ pub(crate) struct Network {
     pub(crate) loss_percent: Mutex<u64>,
     /// The pairs of a sender and a receiver between which nothing arrives.
     pub(crate) blocked: Mutex<Vec<(IpAddr, IpAddr)>>,
+    /// The pairs of a sender and a receiver that lose more, each with its number in a hundred.
+    pub(crate) lossy: Mutex<BTreeMap<(IpAddr, IpAddr), u64>>,
     sockets: Mutex<BTreeMap<SocketAddr, Weak<Mutex<Inbox>>>>,
     received: Mutex<BTreeMap<IpAddr, Traffic>>,
 }
@@ -35,7 +37,9 @@ impl Network {
 
     /// Whether a message that is sent now arrives.
     pub(crate) fn delivers(&self, from: IpAddr, to: IpAddr) -> bool {
-        !self.blocked.lock().contains(&(from, to)) && between(0..100) >= *self.loss_percent.lock()
+        let of_pair = self.lossy.lock().get(&(from, to)).copied();
+        let loss_percent = of_pair.unwrap_or(*self.loss_percent.lock());
+        !self.blocked.lock().contains(&(from, to)) && between(0..100) >= loss_percent
     }
 
     pub(crate) fn received_by(&self, node: IpAddr) -> Traffic {

@@ -2,7 +2,7 @@
 //!
 //! Clients send to two edges all the time. Each fault of the seed's plan has a loop of its own, so
 //! the faults overlap. When their time is over, the cluster has to heal by itself, and queries have
-//! to return what the clients have sent.
+//! to return what the clients have sent. At last one core may get faults that stay.
 
 mod backups;
 mod ca;
@@ -25,20 +25,22 @@ use madsim::task::spawn_local;
 use tokio::time::{sleep, sleep_until};
 
 use self::world::World;
-use crate::invariants::{Violation, violated};
+use crate::cluster::LastingFault;
+use crate::invariants::{self, Violation, violated};
 use crate::plan::{Fault, Plan};
 use crate::random::{one_in, one_of, pause};
 use crate::trace::Trace;
 
 /// How long the faults that are under way, the healing and the final checks may take together.
-const HEALING_TIME: Duration = Duration::from_secs(600);
+const HEALING_TIME: Duration = Duration::from_secs(900);
 
 pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
     let deadline = spawn_local(sleep(plan.duration + HEALING_TIME));
     let world = Rc::new(Box::pin(World::start(plan, trace)).await);
     let storm_and_heal = Box::pin(async {
         storm(&world).await?;
-        world.heal().await
+        world.heal().await?;
+        Box::pin(leave_faults_in_place(&world)).await
     });
     let verdict = tokio::select! {
         violation = Box::pin(world.watch()) => violation,
@@ -67,6 +69,18 @@ async fn storm(world: &Rc<World>) -> Result<(), Violation> {
     *network.loss_percent.lock() = 0;
     try_join_all(loops).await.expect("a panic ends the run");
     world.check()
+}
+
+/// Half of these faults hit the evaluator, which has more to lose than the other cores.
+async fn leave_faults_in_place(world: &World) -> Result<(), Violation> {
+    let cores = &world.cores;
+    if !world.plan.has(Fault::LastingFaults) || cores.in_use().count() < 3 {
+        return Ok(());
+    }
+    let evaluator = cores.evaluator().filter(|_| one_in(2));
+    let sick = evaluator.unwrap_or_else(|| one_of(cores.in_use()));
+    let faults = Vec::from_iter((0..one_of([1, 1, 1, 2])).map(|_| LastingFault::random()));
+    invariants::stays_live(cores, &world.clients.edges, sick, &faults, async {}).await
 }
 
 async fn repeat(world: Rc<World>, fault: Fault, intensity: u64) {
@@ -123,8 +137,8 @@ async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
         Fault::Disasters => backups::lose_all_cores(world).await,
         Fault::MajorityLosses => backups::lose_majority(world).await,
         Fault::ObjectLosses => backups::lose_object(world).await,
-        // These last for the whole run.
-        Fault::PacketLoss | Fault::ShortCertificates | Fault::Rules => {}
+        // These last for the whole run, or come after it.
+        Fault::PacketLoss | Fault::ShortCertificates | Fault::Rules | Fault::LastingFaults => {}
     }
     Ok(())
 }

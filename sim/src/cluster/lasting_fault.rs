@@ -1,0 +1,124 @@
+//! Gray failures: faults with which one core goes on running, and which nobody repairs.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use madsim::runtime::Handle;
+use tokio::time::sleep;
+use tributary_runtime::DAY_MS;
+
+use super::core::CoreNode;
+use super::cores::Cores;
+use crate::random::{between, one_of, pause};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LastingFault {
+    /// Some of the core's links lose this many datagrams in a hundred.
+    Loss {
+        links: Links,
+        direction: Direction,
+        percent: u64,
+    },
+    /// Each sync takes up to this long.
+    SlowDisk {
+        longest_ms: u64,
+    },
+    /// The process runs for about a tenth of the time.
+    SlowProcess,
+    WrongClock {
+        offset_ms: i64,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Links {
+    ToOneCore,
+    ToAllCores,
+    ToAllNodes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Both,
+    Inbound,
+    Outbound,
+}
+
+impl LastingFault {
+    pub(crate) const BROKEN_LINK: Self =
+        LastingFault::Loss { links: Links::ToOneCore, direction: Direction::Both, percent: 100 };
+
+    pub(crate) fn random() -> Self {
+        match between(0..7) {
+            0..3 => LastingFault::Loss {
+                links: one_of([
+                    Links::ToOneCore,
+                    Links::ToOneCore,
+                    Links::ToAllCores,
+                    Links::ToAllNodes,
+                ]),
+                direction: one_of([Direction::Both, Direction::Inbound, Direction::Outbound]),
+                percent: one_of([100, 100, between(20..80)]),
+            },
+            3 => LastingFault::SlowDisk { longest_ms: one_of([1_000, 4_000, 4_000, 8_000]) },
+            4 => LastingFault::SlowProcess,
+            _ => {
+                let size_ms = one_of([5_000, 300_000, 3_000_000, DAY_MS, 30 * 365 * DAY_MS]);
+                LastingFault::WrongClock { offset_ms: one_of([-1, 1]) * size_ms }
+            }
+        }
+    }
+
+    /// Injects the fault into a core, and never returns. [`Cores::repair`] ends it, once this
+    /// future is dropped.
+    pub(crate) async fn inject(self, cores: &Cores, sick: &CoreNode, edges: &[IpAddr]) {
+        let CoreNode { machine, setup } = sick;
+        cores.surroundings.trace.fault(format_args!("{} has for good: {self:?}", machine.name));
+        match self {
+            LastingFault::Loss { links, direction, percent } => {
+                let all = cores.in_use().map(|core| core.machine.ip);
+                let mut others = Vec::from_iter(all.filter(|ip| *ip != machine.ip));
+                match links {
+                    Links::ToOneCore => others = vec![one_of(others)],
+                    Links::ToAllCores => {}
+                    Links::ToAllNodes => others.extend(edges),
+                }
+                let mut lossy = cores.surroundings.network.lossy.lock();
+                for other in others {
+                    if direction != Direction::Inbound {
+                        lossy.insert((machine.ip, other), percent);
+                    }
+                    if direction != Direction::Outbound {
+                        lossy.insert((other, machine.ip), percent);
+                    }
+                }
+            }
+            LastingFault::SlowDisk { longest_ms } => *machine.disk.slowness_ms.lock() = longest_ms,
+            LastingFault::SlowProcess => loop {
+                Handle::current().pause(machine.node);
+                pause(400..1_400).await;
+                Handle::current().resume(machine.node);
+                sleep(Duration::from_millis(100)).await;
+            },
+            LastingFault::WrongClock { offset_ms } => setup.clock.step_to(offset_ms),
+        }
+        std::future::pending().await
+    }
+}
+
+impl Cores {
+    /// Ends all lasting faults of a core.
+    pub(crate) fn repair(&self, CoreNode { machine, setup }: &CoreNode) {
+        self.surroundings.trace.fault(format_args!("{} is repaired", machine.name));
+        self.surroundings.network.lossy.lock().clear();
+        *machine.disk.slowness_ms.lock() = 0;
+        Handle::current().resume(machine.node);
+        setup.clock.step_to(0);
+    }
+
+    /// The core that evaluates the rules, if one is known.
+    pub(crate) fn evaluator(&self) -> Option<&CoreNode> {
+        self.in_use()
+            .find(|core| core.machine.life().is_some_and(|life| life.cluster.leads_rule_states()))
+    }
+}
