@@ -5,6 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Milliseconds in a day.
 pub const DAY_MS: i64 = 24 * 3600 * 1000;
 
+/// A clock counts as wrong if it differs from the cluster time by more milliseconds than this.
+pub const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
+
 /// A node's wall clock. Timers use tokio, which the simulator replaces.
 pub trait Clock: Send + Sync + 'static {
     /// Nanoseconds since the epoch.

@@ -1,7 +1,7 @@
 //! What every component needs in order to run, whatever its job is.
 //!
-//! - Time: [`Clock`], and [`Backoff`] between retries. A request to a server outside the cluster
-//!   ends with an [`Outcome`], which says whether to retry it.
+//! - Time: [`Clock`], the [`ClusterClock`] of a core, and [`Backoff`] between retries. A request to
+//!   a server outside the cluster ends with an [`Outcome`], which says whether to retry it.
 //! - Tasks: a [`TaskGroup`] starts and supervises them, [`Shutdown`] tells them to stop, and
 //!   [`off_runtime()`] keeps a long computation from stalling the others.
 //! - Limits: a [`Budget`] of bytes or slots makes work wait, or refuses it.
@@ -10,6 +10,7 @@
 mod backoff;
 mod budget;
 mod clock;
+mod cluster_clock;
 mod histogram;
 mod metric;
 mod metric_spec;
@@ -22,7 +23,8 @@ pub mod testing;
 
 pub use backoff::Backoff;
 pub use budget::{Budget, BudgetMetrics, NamedBudget, Permit, Share, fits_share};
-pub use clock::{Clock, DAY_MS, SystemClock};
+pub use clock::{Clock, DAY_MS, MAX_CLOCK_OFFSET_MS, SystemClock};
+pub use cluster_clock::ClusterClock;
 pub use histogram::Histogram;
 pub use metric::{Counter, Distribution, Gauge, Instrument, Metric, MetricSample, MetricValue};
 pub use metric_spec::{Breakdown, MetricKind, MetricSpec};

@@ -78,6 +78,16 @@ impl MemoryDisk {
         self.state.lock().end_incarnation(&mut SeededRng::new(seed));
     }
 
+    /// Replaces the content by a copy of another disk's, as the revert to a disk snapshot does. No
+    /// node may run on either disk.
+    pub fn copy_from(&self, other: &MemoryDisk) {
+        let mut tables = Vec::new();
+        let tree = other.state.lock().tree.copy(&mut tables);
+        let mut state = self.state.lock();
+        state.tree = tree;
+        state.tables = tables;
+    }
+
     /// A handle for the restarted node.
     #[must_use]
     pub fn reopen(&self) -> Self {

@@ -14,7 +14,7 @@ use crate::{Batch, KeyRange, KeyValue, Op};
 type Versions = Vec<(u64, Option<Bytes>)>;
 type Name = &'static str;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Tables {
     families: BTreeMap<Name, BTreeMap<Bytes, Versions>>,
     batches: u64,

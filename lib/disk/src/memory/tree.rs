@@ -5,7 +5,7 @@
 //! keep both the old and the new name, but never loses both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
@@ -54,6 +54,11 @@ pub(super) struct Tree {
 }
 
 impl Tree {
+    /// A tree of its own with the same content, all of it durable. Adds its tables to `tables`.
+    pub(super) fn copy(&self, tables: &mut Vec<Weak<Mutex<Tables>>>) -> Tree {
+        Tree { root: copy_folder(&self.root, tables), ..Tree::default() }
+    }
+
     pub(super) fn find(&self, path: &str) -> Result<Option<Node>> {
         let mut node = Node::Folder(Arc::clone(&self.root));
         for part in parts(path)? {
@@ -211,6 +216,23 @@ impl Change {
             None => folder.durable.remove(&self.name),
         };
     }
+}
+
+fn copy_folder(folder: &FolderRef, all_tables: &mut Vec<Weak<Mutex<Tables>>>) -> FolderRef {
+    let folder = folder.lock();
+    let mut now = BTreeMap::new();
+    for (name, node) in &folder.now {
+        let copy = match node {
+            Node::Folder(inner) => Node::Folder(copy_folder(inner, all_tables)),
+            Node::File(file) => {
+                Node::File(Arc::new(Mutex::new(FileContents::durable(file.lock().bytes()))))
+            }
+        };
+        now.insert(name.clone(), copy);
+    }
+    let tables = folder.tables.as_ref().map(|tables| Arc::new(Mutex::new(tables.lock().clone())));
+    all_tables.extend(tables.as_ref().map(Arc::downgrade));
+    Arc::new(Mutex::new(Folder { durable: now.clone(), now, tables }))
 }
 
 fn crash_folder(folder: &FolderRef, rng: &mut SeededRng) {

@@ -1,0 +1,83 @@
+//! The cluster time: the wall clock of a core, unless the other cores show that it is wrong
+//! (decision 0099).
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::clock::Clock;
+
+/// The machine's clock is used as it is while it differs from the agreed time by no more than this.
+const TOLERANCE_NS: u64 = 1_000_000_000;
+
+/// A clock that goes on from the last agreed time by monotonic time. So a jump of the machine's
+/// clock is never seen, not even until the cores next compare their clocks.
+pub struct ClusterClock {
+    own: Arc<dyn Clock>,
+    /// The last agreed time in nanoseconds, and when that was.
+    agreed: Mutex<Option<(u64, Instant)>>,
+}
+
+impl ClusterClock {
+    /// Makes a clock that shows the machine's time until it is set.
+    pub fn new(own: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(ClusterClock { own, agreed: Mutex::default() })
+    }
+
+    /// The time of the machine's clock, right or wrong.
+    pub fn own_ms(&self) -> i64 {
+        self.own.now_ms()
+    }
+
+    /// Takes note of the time on which the cores agree now. With `None`, the machine's clock counts.
+    pub fn set(&self, agreed_ms: Option<i64>) {
+        let in_ns = |time_ms: i64| time_ms.max(0).unsigned_abs().saturating_mul(1_000_000);
+        *self.agreed.lock() = agreed_ms.map(|time_ms| (in_ns(time_ms), Instant::now()));
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.agreed.lock().is_some()
+    }
+}
+
+impl Clock for ClusterClock {
+    fn now_ns(&self) -> u64 {
+        let own_ns = self.own.now_ns();
+        let Some((agreed_ns, at)) = *self.agreed.lock() else { return own_ns };
+        let expected_ns = agreed_ns.saturating_add(at.elapsed().as_nanos() as u64);
+        if own_ns.abs_diff(expected_ns) <= TOLERANCE_NS { own_ns } else { expected_ns }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+    use std::time::Duration;
+
+    use super::*;
+
+    /// A clock that shows so many milliseconds.
+    struct Stopped(AtomicU64);
+
+    impl Clock for Stopped {
+        fn now_ns(&self) -> u64 {
+            self.0.load(Relaxed) * 1_000_000
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_machines_clock_counts_only_while_it_is_near_the_agreed_time() {
+        let own = Arc::new(Stopped(50_000.into()));
+        let clock = ClusterClock::new(own.clone());
+        assert_eq!(clock.now_ms(), 50_000);
+        clock.set(Some(50_400));
+        assert_eq!(clock.now_ms(), 50_000);
+
+        own.0.store(900_000, Relaxed);
+        tokio::time::advance(Duration::from_secs(10)).await;
+        assert_eq!((clock.now_ms(), clock.own_ms()), (60_400, 900_000));
+        own.0.store(60_100, Relaxed);
+        assert_eq!(clock.now_ms(), 60_100);
+    }
+}
