@@ -8,12 +8,13 @@ use tributary_disk::Disk;
 use tributary_identity::NodeIdentity;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkService, ProtocolErrors, RequestMemory};
-use tributary_runtime::Clock;
+use tributary_runtime::{Clock, ClusterClock};
 
 pub struct Environment {
     /// The data folder, which the caller has locked.
     pub disk: Arc<dyn Disk>,
-    pub clock: Arc<dyn Clock>,
+    /// The core sets this clock to the cluster time.
+    pub clock: Arc<ClusterClock>,
     /// A core without an identity has no CA, no operator key and no link.
     pub identity: Option<Arc<NodeIdentity>>,
     /// A core without a link is a cluster of its own.
@@ -49,7 +50,7 @@ impl Environment {
         let inline: Executor = Arc::new(|work| work);
         Environment {
             disk: Arc::new(disk),
-            clock,
+            clock: ClusterClock::new(clock),
             identity: None,
             link: None,
             backup: None,

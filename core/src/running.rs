@@ -21,7 +21,7 @@ use tributary_raft::{
     maintain_membership,
 };
 use tributary_rules::{Alertmanagers, EvaluatorService, RuleMetrics, Rules};
-use tributary_runtime::{Clock, Shutdown, Task, TaskFailure, TaskGroup};
+use tributary_runtime::{Clock, ClusterClock, Shutdown, Task, TaskFailure, TaskGroup};
 use tributary_store::{ScrubHandle, Scrubber};
 
 use crate::environment::{Environment, Executor};
@@ -96,7 +96,7 @@ impl Core {
             let alertmanagers = Alertmanagers::new(&options.rules);
             stages.services.spawn_endless("the notifications", alertmanagers.clone().run());
             let files = environment.disk.clone();
-            let clock = environment.clock.clone();
+            let clock: Arc<dyn Clock> = environment.clock.clone();
             let joined =
                 JoinedCore::join(&mut environment, options.member, &mut stages.link).await?;
             let disk = environment.disk.clone();
@@ -188,7 +188,7 @@ impl Core {
     ) -> BoxFuture<'_, Result<(), CoreError>> {
         Box::pin(async move {
             let linked = LinkedCore::open(disk.clone(), options.member, None).await?;
-            let node = linked.join(clock.clone()).await?;
+            let node = linked.join(ClusterClock::new(clock.clone())).await?;
             let mut stage = TaskGroup::default();
             let failed = stage.failed();
             let restore = Box::pin(async {

@@ -290,7 +290,7 @@ async fn link_to_cores(
     let region = region_of(process);
     let files = process.folder().disk.clone();
     let access = process.access();
-    let shards = RemoteShards::load(link.clone(), region, files, access).await?;
+    let shards = RemoteShards::load(link.clone(), region, files, access, process.clock()).await?;
     let problem = shards.problem();
     process.health().watch("core", move || match &*problem.borrow() {
         None => ComponentHealth::Ok,

@@ -67,6 +67,27 @@ pub enum Ack {
 }
 
 impl ProducerMessage {
+    /// The time up to which the producer has sent all windows, if the message says so.
+    pub fn watermark_ms(&self) -> Option<i64> {
+        let (ProducerMessage::Batch(DeltaBatch { watermark_ms, .. })
+        | ProducerMessage::Watermark { watermark_ms, .. }) = self
+        else {
+            return None;
+        };
+        Some(*watermark_ms).filter(|time_ms| *time_ms > i64::MIN)
+    }
+
+    /// Replaces the watermark, if the message is of a kind that has one.
+    #[must_use]
+    pub fn with_watermark(mut self, time_ms: i64) -> Self {
+        if let ProducerMessage::Batch(DeltaBatch { watermark_ms, .. })
+        | ProducerMessage::Watermark { watermark_ms, .. } = &mut self
+        {
+            *watermark_ms = time_ms;
+        }
+        self
+    }
+
     /// The size of the encoded counts, samples or exemplars in the message.
     pub fn payload_bytes(&self) -> usize {
         match self {

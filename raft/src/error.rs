@@ -54,6 +54,8 @@ pub enum ReplicationError {
         "the entry cannot be written to the disk in time: if the disk is full, free some space first, and otherwise see the log"
     )]
     SlowDisk,
+    #[error("the clocks of most cores do not agree: 'tributary ctl status' shows them")]
+    ClocksDisagree,
     /// The query engine cannot answer a read of shards, for this reason.
     #[error("{0}")]
     Read(String),

@@ -41,6 +41,7 @@ pub use cluster::replica_service::ReplicaService;
 pub use cluster::shard_reads::{ShardReader, ShardReads};
 pub use cluster::upkeep::maintain_membership;
 pub use error::ReplicationError;
+pub use node::core_condition::CoreCondition;
 pub use node::core_links::CoreLinks;
 pub use node::options::CoreOptions;
 pub use node::raft_node::RaftNode;

@@ -45,6 +45,10 @@ pub const RARE_PATHS: &[&str] = &[
     "has forced a new cluster",
     "see 'tributary ctl loss list'",
     "lacks the end of an earlier process",
+    "is broken or loses packets",
+    "gives up its leaderships and edges",
+    "so the core uses the cluster time",
+    "data folder has gone back in time",
     "the result of a query was checked",
     "the result of a rule was checked",
 ];

@@ -97,6 +97,8 @@ pub struct Plan {
     pub(crate) copy_bytes_per_second: u64,
     /// Without a policy, nothing expires.
     pub(crate) retention: Option<RetentionPolicy>,
+    /// The rule file of the built-in alerts, unless the fault `Rules` brings its own.
+    pub(crate) builtin_alerts: Option<&'static str>,
     /// Whether the requests to the cores are recorded and checked.
     pub(crate) is_observed: bool,
 }
@@ -159,6 +161,7 @@ impl Plan {
             shares_queries: false,
             copy_bytes_per_second: 100 << 20,
             retention: None,
+            builtin_alerts: None,
             is_observed: true,
         }
     }

@@ -21,7 +21,7 @@ use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_rules::Rules;
-use tributary_runtime::{Clock, Shutdown, SystemClock};
+use tributary_runtime::{Clock, ClusterClock, Shutdown, SystemClock};
 use tributary_store::StoreHandle;
 
 pub struct Rig {
@@ -40,7 +40,7 @@ impl Rig {
         let options = tributary_store::Options::default();
         let core = CoreOptions { shards: options.shards, ..CoreOptions::default() };
         let linked = LinkedCore::open(Arc::new(disk.clone()), core, None).await.unwrap();
-        let node = linked.join(Arc::new(SystemClock)).await.unwrap();
+        let node = linked.join(ClusterClock::new(Arc::new(SystemClock))).await.unwrap();
         let (store, shards) =
             ReplicatedStore::open(Arc::new(disk.clone()), options, node).await.unwrap();
         let layout = Layout::new(Layout::MIN_WINDOW_MS, vec![1_000_000]).unwrap();

@@ -65,8 +65,13 @@ impl Control {
     ) -> Self {
         let reports = Arc::new(EdgeReports::new(cluster.clone()));
         let disk = Arc::new(DiskMonitor::new(cluster.clone()));
-        let status =
-            ClusterStatus::new(cluster.clone(), reports.clone(), disk.clone(), backup_problem);
+        let status = ClusterStatus::new(
+            cluster.clone(),
+            reports.clone(),
+            disk.clone(),
+            rules.clone(),
+            backup_problem,
+        );
         let usage = Arc::new(UsageService { cluster: cluster.clone(), reports: reports.clone() });
         let cardinality = Arc::new(Cardinality::new(cluster.clone(), series.clone()));
         let learner =
@@ -106,7 +111,7 @@ impl Control {
     }
 
     /// Replaces dead cores, expires edges and sampling decisions, counts the groups of tenants,
-    /// follows a rotation of the CA, and forecasts when the disk is full.
+    /// follows a rotation of the CA, compares replicas, and forecasts when the disk is full.
     pub async fn run(&self) -> Infallible {
         let checks = Box::pin(async {
             loop {
@@ -122,6 +127,7 @@ impl Control {
             never = Box::pin(self.ca.run()) => never,
             never = Box::pin(self.cardinality.run()) => never,
             never = Box::pin(self.disk.run()) => never,
+            never = Box::pin(self.status.keep_comparing()) => never,
         }
     }
 
@@ -132,7 +138,8 @@ impl Control {
             metrics.extend(self.cardinality.collect());
             metrics.extend(self.templates.collect());
         }
-        metrics.extend(NodeMetrics { cluster: &self.cluster }.collect());
+        let Control { cluster, status, reports, .. } = self;
+        metrics.extend(NodeMetrics { cluster, status, reports }.collect());
         metrics.push(self.relay.metric());
         metrics.push(self.duplicates.metric());
         metrics.extend(self.disk.metric());

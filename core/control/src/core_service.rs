@@ -13,13 +13,14 @@ use tributary_proto::link::{
 use tributary_raft::{MembershipError, ReplicaService, ShardReader};
 
 use crate::control::Control;
-use crate::edges::EdgeService;
+use crate::edges::{EdgeService, Redirects};
 use crate::error::ControlError;
 
 /// Checks who sends a request of the link, and hands it to the service that answers it.
 pub struct CoreService {
     control: Arc<Control>,
     replicas: ReplicaService,
+    redirects: Redirects,
 }
 
 #[async_trait]
@@ -67,7 +68,8 @@ impl LinkService for CoreService {
 
 impl CoreService {
     pub fn new(control: Arc<Control>, reader: Arc<dyn ShardReader>) -> Self {
-        CoreService { replicas: ReplicaService::new(control.cluster.clone(), reader), control }
+        let replicas = ReplicaService::new(control.cluster.clone(), reader);
+        CoreService { control, replicas, redirects: Redirects::default() }
     }
 
     async fn answer_core(
@@ -116,7 +118,16 @@ impl CoreService {
 
     fn edge_service<'a>(&'a self, peer: &'a PeerIdentity) -> EdgeService<'a> {
         let Control { cluster, reports, relay, duplicates, templates, .. } = &*self.control;
-        EdgeService { cluster, reports, relay, duplicates, learner: &templates.learner, peer }
+        let redirects = &self.redirects;
+        EdgeService {
+            cluster,
+            reports,
+            redirects,
+            relay,
+            duplicates,
+            learner: &templates.learner,
+            peer,
+        }
     }
 
     fn is_revoked(&self, core: &PeerIdentity) -> bool {

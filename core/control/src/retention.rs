@@ -11,16 +11,15 @@
 //! no state: each round sends the cutoffs of all tenants. The shards hide and delete the expired
 //! data.
 //!
-//! Expired data cannot be brought back, so no single core decides. The policies are those in the
-//! latest cluster metadata, and the time is one that most cores have reached. If that time is far
-//! ahead of all data at startup, or jumps later, the task waits, and the operator has time to
-//! correct the clocks.
+//! Expired data cannot be brought back, so no single core and no single clock decides. The policies
+//! are those in the latest cluster metadata, and the time is that of the deletion clock, which does
+//! not follow a jump (decision 0099).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_metadata::{MetadataCommand, RetentionPolicy};
 use tributary_model::Tenant;
@@ -32,18 +31,11 @@ use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, View};
 const ROUND_EVERY: Duration = Duration::from_secs(3600);
 /// The backoff before the next round if a shard did not respond.
 const RETRY_BACKOFF: Duration = Duration::from_secs(60);
-/// If the clock is further ahead of the latest data than this, it may be wrong. A node may have
-/// been stopped for a week.
-const MAX_CLOCK_LEAD_MS: i64 = 7 * DAY_MS;
-/// If the clock gains more than this between two rounds, it may be wrong.
-const MAX_CLOCK_JUMP_MS: i64 = DAY_MS;
-/// The delay before the other cores are asked again.
-const AGREEMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay before the deletion clock is read again.
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long closed producers are remembered. An edge may be offline for this long and then deliver
 /// data of its earlier processes.
 const PRODUCER_RETENTION_MS: i64 = 400 * DAY_MS;
-/// Time for the operator to correct a clock that is far ahead.
-const CLOCK_CORRECTION_TIME: Duration = Duration::from_secs(3600);
 
 pub struct RetentionTask {
     cluster: Cluster,
@@ -61,31 +53,22 @@ impl RetentionTask {
         RetentionTask { cluster }
     }
 
-    /// Runs a round at once, at every interval, and after each change of a policy, until shutdown.
+    /// Runs a round at once, at every interval, after each change of a policy, and when an operator
+    /// has confirmed a jump of the clock.
     pub async fn run(self, shutdown: Shutdown) {
         let work = Box::pin(async {
-            let mut last_round: Option<(i64, Instant)> = None;
             loop {
                 let (policies, now_ms) = self.agreed().await;
-                let is_suspect = match last_round.replace((now_ms, Instant::now())) {
-                    None => self.is_far_ahead(now_ms),
-                    Some((then_ms, then)) => {
-                        now_ms - then_ms - then.elapsed().as_millis() as i64 > MAX_CLOCK_JUMP_MS
-                    }
-                };
-                if is_suspect {
-                    warn!(
-                        "the clock has jumped, or is more than a week ahead of all stored data: no data expires within the next hour; correct the clock if it is wrong"
-                    );
-                    sleep(CLOCK_CORRECTION_TIME).await;
-                    continue;
-                }
                 let pause = if self.run_round(&policies, now_ms).await {
                     ROUND_EVERY
                 } else {
                     RETRY_BACKOFF
                 };
-                let _ = timeout(pause, self.await_other_policies(&policies)).await;
+                tokio::select! {
+                    () = sleep(pause) => {}
+                    () = self.await_other_policies(&policies) => {}
+                    _ = self.await_deletion_time(now_ms + DAY_MS) => {}
+                }
             }
         });
         tokio::select! {
@@ -94,16 +77,27 @@ impl RetentionTask {
         }
     }
 
-    /// Waits until the core knows the latest settings and the time of most cores. A core that was
-    /// down may have old settings.
+    /// Waits until the core knows the latest settings, and the clocks agree. A core that was down
+    /// may have old settings.
     async fn agreed(&self) -> (Policies, i64) {
         loop {
-            let is_current = self.cluster.is_alone()
-                || self.cluster.change(MetadataCommand::Barrier).await.is_ok();
-            if is_current && let Some(now_ms) = self.cluster.agreed_now_ms() {
+            let now_ms = self.await_deletion_time(i64::MIN).await;
+            if self.cluster.is_alone()
+                || self.cluster.change(MetadataCommand::Barrier).await.is_ok()
+            {
                 return (self.policies(), now_ms);
             }
-            sleep(AGREEMENT_POLL_INTERVAL).await;
+            sleep(CLOCK_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the deletion clock has reached a time, and returns what it shows.
+    async fn await_deletion_time(&self, least_ms: i64) -> i64 {
+        loop {
+            match self.cluster.deletion_ms() {
+                Some(now_ms) if now_ms >= least_ms => return now_ms,
+                _ => sleep(CLOCK_POLL_INTERVAL).await,
+            }
         }
     }
 
@@ -133,13 +127,6 @@ impl RetentionTask {
                 _ = registries.changed() => {}
             }
         }
-    }
-
-    /// Ignores data of the current day: the node's own samples always have the time of the clock.
-    fn is_far_ahead(&self, now_ms: i64) -> bool {
-        let latest =
-            self.cluster.store().views().iter().filter_map(|view| view.latest_before(now_ms)).max();
-        latest.is_some_and(|latest_ms| now_ms - latest_ms > MAX_CLOCK_LEAD_MS)
     }
 
     /// Sends the cutoffs of all tenants. Returns whether all shards responded.

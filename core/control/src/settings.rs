@@ -1,6 +1,7 @@
 //! The settings that all cores share.
 
-use tributary_metadata::{MetadataCommand, Settings};
+use tributary_metadata::{AuditEvent, MetadataCommand, Settings};
+use tributary_model::rfc3339;
 use tributary_raft::Cluster;
 
 use crate::error::ControlError;
@@ -13,6 +14,13 @@ impl ClusterSettings {
     /// The settings as this core knows them.
     pub fn get(&self) -> Settings {
         self.cluster.membership().settings
+    }
+
+    /// Confirms that the cluster time is right, so that data expires by it. Returns that time.
+    pub async fn confirm_clock(&self) -> Result<i64, ControlError> {
+        let event = AuditEvent::new("clock.confirm", rfc3339::format(self.cluster.now_ms()));
+        let confirmed = self.cluster.audited(event, self.cluster.confirm_time()).await?;
+        confirmed.map_err(ControlError::unavailable)
     }
 
     /// Replaces the settings, if they are still `from`. A shorter retention for any tenant needs

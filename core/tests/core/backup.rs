@@ -111,6 +111,7 @@ async fn expired_objects_are_deleted_and_each_listed_time_can_still_be_restored(
     let node = site.start(MemoryDisk::new()).await;
     for day in 1..=10 {
         site.clock.set_ahead(Duration::from_millis(day * DAY_MS as u64));
+        node.handle().cluster.confirm_time().await.unwrap();
         until(|| {
             node.state()
                 .backup

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::sleep;
+use tokio::time::{advance, sleep};
 use tributary_access::{Retention, TenantSpec};
 use tributary_control::{DiskSpace, RetentionTask};
 use tributary_core::{Core, Options};
+use tributary_disk::Files;
 use tributary_disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, Tenant, WindowEnd,
@@ -28,6 +29,7 @@ const CALLS: &str = "llm_traces_span_metrics_calls_total";
 
 struct World {
     core: Core,
+    disk: MemoryDisk,
     clock: Arc<ManualClock>,
 }
 
@@ -38,11 +40,9 @@ impl World {
 
     /// Each tenant has one span at noon of each day. The clock is at the end of the last one.
     async fn with_days(tenants: &[&str], days: i64) -> Self {
-        let mut options = Options::default();
         let clock = Arc::new(ManualClock::at_ms(days * DAY_MS));
-        options.member.settings.retention.raw = tributary_model::Duration::days(4);
-        options.member.settings.retention.hours = tributary_model::Duration::ZERO;
-        let core = start(MemoryDisk::new(), clock.clone(), options).await;
+        let disk = MemoryDisk::new();
+        let core = start(disk.clone(), clock.clone(), options()).await;
         let handle = core.handle().cluster.store().clone();
         let mut content = DeltaSet::default();
         let layout = Layout::default();
@@ -70,7 +70,7 @@ impl World {
             let answer = handle.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
             assert_eq!(answer, Ok(Ack::Applied));
         }
-        World { core, clock }
+        World { core, disk, clock }
     }
 
     /// Starts the task, which retains four days, and lets it finish its first round.
@@ -80,7 +80,7 @@ impl World {
             let (_stop, shutdown) = Shutdown::channel();
             task.run(shutdown).await;
         });
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_secs(3)).await;
     }
 
     /// The counter's value at noon of each day that has data.
@@ -103,26 +103,40 @@ impl World {
     }
 }
 
+fn options() -> Options {
+    let mut options = Options::default();
+    options.member.settings.retention.raw = tributary_model::Duration::days(4);
+    options.member.settings.retention.hours = tributary_model::Duration::ZERO;
+    options
+}
+
+/// Lets monotonic time pass, without the timers of each second in between.
+async fn skip_hours(hours: u64) {
+    advance(Duration::from_secs(hours * 3600)).await;
+    sleep(Duration::from_secs(2)).await;
+}
+
 /// The counter's values if data before `day` has expired. They include the expired spans.
 fn values_from(day: i64) -> Vec<(i64, f64)> {
     (day..10).map(|day| (day, (day + 1) as f64)).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn rounds_run_at_the_start_and_at_every_interval() {
+async fn data_expires_at_the_start_and_as_time_passes() {
     let world = World::new(&["default"]).await;
 
     assert_eq!(world.values_at_noon("default").await, values_from(0));
     world.start_retention().await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
+    // The deletion clock makes up for a day within twelve hours.
     world.clock.set_ms(11 * DAY_MS);
-    sleep(Duration::from_secs(3500)).await;
+    skip_hours(11).await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
-    sleep(Duration::from_secs(200)).await;
+    skip_hours(2).await;
     assert_eq!(world.values_at_noon("default").await, values_from(7));
     // Setting the clock back has no effect.
     world.clock.set_ms(DAY_MS);
-    sleep(Duration::from_secs(3600)).await;
+    skip_hours(1).await;
     assert_eq!(world.values_at_noon("default").await, values_from(7));
 }
 
@@ -143,26 +157,43 @@ async fn a_new_policy_of_one_tenant_applies_at_once_and_not_to_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_data_expires_for_an_hour_if_the_clock_is_far_ahead() {
-    let world = World::new(&["default"]).await;
-
-    world.clock.set_ms(1_000 * DAY_MS);
+async fn a_jump_of_the_clock_expires_nothing_even_after_a_restart() {
+    let mut world = World::new(&["default"]).await;
+    sleep(Duration::from_secs(2)).await;
+    world.clock.set_ms(375 * DAY_MS);
+    world.core.stop().await.expect("no task has failed");
+    world.core = start(world.disk.reopen(), world.clock.clone(), options()).await;
     world.start_retention().await;
-    sleep(Duration::from_secs(3500)).await;
-    assert_eq!(world.values_at_noon("default").await, values_from(0));
-    world.clock.set_ms(10 * DAY_MS);
-    sleep(Duration::from_secs(200)).await;
+    skip_hours(3).await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
+    let warnings = world.core.handle().control.status.get().await.warnings;
+    assert!(warnings.iter().any(|text| text.contains("ctl clock confirm")), "{warnings:?}");
+
+    world.clock.set_ms(10 * DAY_MS);
+    assert_eq!(world.core.handle().control.status.get().await.warnings, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_data_expires_for_an_hour_after_the_clock_has_jumped() {
+async fn a_core_without_a_deletion_clock_trusts_only_a_week_after_its_data() {
+    let mut world = World::new(&["default"]).await;
+    world.core.stop().await.expect("no task has failed");
+    world.disk.remove("CLOCK").await.expect("the disk works");
+    world.clock.set_ms(1_000 * DAY_MS);
+    world.core = start(world.disk.reopen(), world.clock.clone(), options()).await;
+    sleep(Duration::from_secs(2)).await;
+    let deletion_ms = world.core.handle().cluster.deletion_ms().expect("a single core agrees");
+    assert_eq!(deletion_ms / DAY_MS, 17);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_jump_that_an_operator_has_confirmed_applies_at_once() {
     let world = World::new(&["default"]).await;
     world.start_retention().await;
     world.clock.set_ms(13 * DAY_MS);
-    sleep(Duration::from_secs(7000)).await;
+    skip_hours(2).await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
-    sleep(Duration::from_secs(400)).await;
+    world.core.handle().control.settings.confirm_clock().await.expect("a single core agrees");
+    sleep(Duration::from_secs(2)).await;
     assert_eq!(world.values_at_noon("default").await, values_from(9));
 }
 

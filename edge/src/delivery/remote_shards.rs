@@ -25,6 +25,7 @@ use tributary_proto::node::CoreAddress;
 use tributary_proto::{
     Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards,
 };
+use tributary_runtime::{Clock, MAX_CLOCK_OFFSET_MS};
 use tributary_wal::encode_message;
 
 use crate::delivery::bundles::{self, Bundles};
@@ -55,6 +56,8 @@ pub struct RemoteShards {
     /// The progress that each shard reported in its latest response.
     progress: Mutex<BTreeMap<ShardId, ShardProgress>>,
     is_signed_off: watch::Sender<bool>,
+    clock: Arc<dyn Clock>,
+    is_clock_wrong: Mutex<bool>,
 }
 
 /// The cluster has removed the edge's registration.
@@ -69,6 +72,7 @@ impl RemoteShards {
         region: String,
         files: Arc<dyn Files>,
         access: Arc<Access>,
+        clock: Arc<dyn Clock>,
     ) -> tributary_disk::Result<Self> {
         if let Some(tenant_registry) = registry_file::load(&*files).await? {
             access.offer(&Arc::new(tenant_registry));
@@ -90,6 +94,8 @@ impl RemoteShards {
             trusted_cas: watch::Sender::default(),
             progress: Mutex::default(),
             is_signed_off,
+            clock,
+            is_clock_wrong: Mutex::default(),
         })
     }
 
@@ -197,7 +203,8 @@ impl RemoteShards {
             }
             // Otherwise the edges would gather on the cores that have been running for the longest
             // time.
-            let returned = timeout(REPORT_EVERY, self.link.return_to_preferred(hello));
+            let returned =
+                timeout(REPORT_EVERY, self.link.return_to_preferred(self.with_time(hello)));
             tokio::select! {
                 _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
                 _ = registries.changed() => {}
@@ -258,14 +265,31 @@ impl RemoteShards {
         self.problem.subscribe()
     }
 
+    fn with_time(&self, hello: Hello) -> Hello {
+        Hello { now_ms: Some(self.clock.now_ms()), ..hello }
+    }
+
+    fn note_clock_offset(&self, offset_ms: i64) {
+        let is_wrong = offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS;
+        match (std::mem::replace(&mut *self.is_clock_wrong.lock(), is_wrong), is_wrong) {
+            (false, true) => warn!(
+                offset_seconds = offset_ms / 1000,
+                "this machine's clock differs from the cluster time: check its time synchronisation"
+            ),
+            (true, false) => info!("this machine's clock is right again"),
+            _ => {}
+        }
+    }
+
     /// Asks the cores until one says to which cluster it belongs.
     async fn join(&self, hello: Hello) -> JoinedCluster {
         let mut log_next = Instant::now();
         loop {
-            let ask = || self.link.ask(hello.clone(), Bytes::new());
+            let ask = || self.link.ask(self.with_time(hello.clone()), Bytes::new());
             // One core that fails is no problem: the second request goes to the next one.
             let problem = match ask().or_else(|_| ask()).await {
-                Ok(Welcome { cluster, shards, level }) => {
+                Ok(Welcome { cluster, shards, level, clock_offset_ms }) => {
+                    self.note_clock_offset(clock_offset_ms);
                     self.level.send_replace(level);
                     self.problem.send_replace(None);
                     return JoinedCluster { cluster: ClusterId(cluster), shards };

@@ -28,9 +28,8 @@ pub(super) type ByShard = BTreeMap<ShardId, Vec<ProducerMessage>>;
 const KEEP_TRACES_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 impl Sequencer {
-    /// Flushes the windows that are over, or only the first of them if many have waited. The
-    /// watermark never goes back: if the clock is behind it, the watermark stays, and only late
-    /// spans are flushed.
+    /// Flushes the windows that are over, or only the first of them if many have waited. If the
+    /// clock is a little behind the watermark, that stays, and only late spans are flushed.
     pub(super) async fn flush_ended_windows(&mut self) {
         self.has_more_parts = false;
         // Each flush takes all samples and all late windows.
@@ -41,6 +40,11 @@ impl Sequencer {
         }
         let ahead_ms = AHEAD_WINDOWS * self.window_ms;
         let flushable_ms = self.flushable_until_ms();
+        if flushable_ms < self.watermark_ms.saturating_sub(Watermark::MAX_SETBACK_MS) {
+            // The clock may have been ahead, and the shards would get no watermark until that time.
+            // Open windows before the new watermark are flushed next.
+            self.watermark_ms = flushable_ms - self.window_ms;
+        }
         let (scope, watermark_ms) = match flushable_ms.cmp(&self.watermark_ms) {
             Ordering::Greater => {
                 match self.journal_state.first_part_end(producer, self.part_bytes(), flushable_ms) {

@@ -63,6 +63,13 @@ impl LinkState {
     }
 }
 
+/// The totals of one connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PacketCounts {
+    pub sent: u64,
+    pub lost: u64,
+}
+
 #[derive(Debug, Error)]
 pub enum LinkError {
     #[error("the core at {address} cannot be reached: {reason}")]
@@ -119,6 +126,12 @@ impl Link {
     /// The round trip of the connection as QUIC measures it, if there is a connection.
     pub fn round_trip(&self) -> Option<Duration> {
         self.open_connection().map(|open| open.connection.rtt())
+    }
+
+    /// The packets that the connection has sent and lost, if there is a connection.
+    pub fn packet_counts(&self) -> Option<PacketCounts> {
+        let path = self.open_connection()?.connection.stats().path;
+        Some(PacketCounts { sent: path.sent_packets, lost: path.lost_packets })
     }
 
     /// Changes to a core that is preferred to the current one, if such a core accepts the request

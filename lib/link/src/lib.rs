@@ -27,7 +27,7 @@ pub mod tcp;
 mod tls;
 
 pub use budget::RequestMemory;
-pub use client::{Link, LinkError};
+pub use client::{Link, LinkError, PacketCounts};
 pub use client_tls::ClientTls;
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;

@@ -223,7 +223,7 @@ impl Shared {
         let request: LinkRequest = message.await.map_err(io::Error::other)??;
         if received.is_none() && lengths.bulk > 0 {
             received = Some(match request.kind {
-                Some(RequestKind::Forward(_)) if peer.name.is_core() => {
+                Some(RequestKind::Forward(_) | RequestKind::Relay(_)) if peer.name.is_core() => {
                     budget.receive_forwarded(bytes).await
                 }
                 _ => budget.receive(bytes).await?,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use tributary_access::stored::Stored;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster_metadata::ClusterMetadata;
 use crate::rejection::Rejection;
@@ -26,6 +27,11 @@ pub enum Content {
 impl Checkpoint {
     pub fn first(content: Content) -> Self {
         Checkpoint { entries: 0, term: 0, node: 0, content }
+    }
+
+    /// A hash that is the same on all replicas that have applied the same entries.
+    pub fn digest(&self) -> u64 {
+        xxh3_64(&self.encode())
     }
 }
 

@@ -5,10 +5,13 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
@@ -17,7 +20,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tributary_admin_proto::admin_client::AdminClient;
 use tributary_admin_proto::login_client::LoginClient;
-use tributary_admin_proto::{RegistryChanged, SessionRequest, StatusRequest, StatusResponse};
+use tributary_admin_proto::{
+    CoreStatus, RegistryChanged, ReplicaStatus, SessionRequest, StatusRequest, StatusResponse,
+};
 use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
 use tributary_link::pki::TrustedCas;
@@ -28,6 +33,8 @@ use crate::session_file::SessionFile;
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
 /// quorum.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long the cores at several addresses have to show that they are fit.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_API_KEY";
 
@@ -36,7 +43,7 @@ type Client = AdminClient<InterceptedService<Channel, SendKey>>;
 /// How to reach a core, and what to print.
 #[derive(Args)]
 pub struct AdminArgs {
-    /// Admin port of a core
+    /// Admin port of a core. Of several, separated by commas, one that is fit is used
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -60,6 +67,9 @@ pub struct AdminArgs {
     /// Standard input can be read only once.
     #[arg(skip)]
     key: OnceLock<Option<String>>,
+    /// The position of the address that is in use.
+    #[arg(skip)]
+    chosen: AtomicUsize,
 }
 
 /// The folder of a core that was started in this one, or else that of a core which `install.sh` has
@@ -70,6 +80,7 @@ pub(crate) fn default_data() -> PathBuf {
 }
 
 /// Adds the operator key to each call.
+#[derive(Clone)]
 pub(crate) struct SendKey(Option<AsciiMetadataValue>);
 
 impl Interceptor for SendKey {
@@ -96,19 +107,55 @@ impl AdminArgs {
         let key = SendKey(
             key.context("the operator key contains characters that are not allowed in an API key")?,
         );
+        Box::pin(self.choose_core(&key)).await;
         let client = AdminClient::with_interceptor(self.connect().await?, key);
         self.answer(Box::pin(call(&mut client.max_decoding_message_size(MAX_RESPONSE_BYTES)))).await
+    }
+
+    /// Of several addresses, chooses the first core to respond that reaches a quorum and is not
+    /// slow, or else one that responds at all.
+    async fn choose_core(&self, key: &SendKey) {
+        if self.addresses().count() == 1 {
+            return;
+        }
+        let probe = async |(position, address): (usize, &str)| {
+            let channel = self.connect_to(address).await.ok()?;
+            let client = AdminClient::with_interceptor(channel, key.clone());
+            let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
+            match client.status(StatusRequest {}).await {
+                Ok(status) => Some((position, is_fit(status.get_ref()))),
+                // Without a credential, as during a sign-in, no core says more.
+                Err(error) => Some((position, error.code() == Code::Unauthenticated)),
+            }
+        };
+        let mut probes: FuturesUnordered<_> =
+            self.addresses().enumerate().map(|of| probe(of)).collect();
+        let choose = async {
+            while let Some(probed) = probes.next().await {
+                let Some((position, is_fit)) = probed else { continue };
+                self.chosen.store(position, Relaxed);
+                if is_fit {
+                    return;
+                }
+            }
+        };
+        // The call itself then says what is wrong.
+        let _ = timeout(PROBE_TIMEOUT, choose).await;
     }
 
     pub(crate) async fn call_login<A>(
         &self,
         call: impl AsyncFnOnce(&mut LoginClient<Channel>) -> Result<Response<A>, Status>,
     ) -> Result<A> {
+        Box::pin(self.choose_core(&SendKey(None))).await;
         self.answer(Box::pin(call(&mut LoginClient::new(self.connect().await?)))).await
     }
 
     pub(crate) async fn connect(&self) -> Result<Channel> {
-        let address = self.address();
+        self.connect_to(self.address()).await
+    }
+
+    async fn connect_to(&self, address: &str) -> Result<Channel> {
         let ca = self.ca()?;
         if ca.is_none() && address.contains(':') && !is_on_loopback(address) {
             bail!(
@@ -135,8 +182,19 @@ impl AdminArgs {
         })
     }
 
-    pub(crate) fn address(&self) -> &str {
-        self.address.strip_prefix("http://").unwrap_or(&self.address).trim_end_matches('/')
+    /// The address of the core that is called.
+    fn address(&self) -> &str {
+        self.addresses().nth(self.chosen.load(Relaxed)).expect("it was chosen from these")
+    }
+
+    /// The address under which the session is saved, whichever core is called.
+    pub(crate) fn first_address(&self) -> &str {
+        self.addresses().next().expect("a text has at least one part")
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = &str> {
+        let all = self.address.split(',').map(str::trim);
+        all.map(|address| address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/'))
     }
 
     fn ca(&self) -> Result<Option<TrustedCas>> {
@@ -165,7 +223,7 @@ impl AdminArgs {
     }
 
     async fn session(&self) -> Result<Option<String>> {
-        let Some((file, saved)) = SessionFile::find(self.address())? else { return Ok(None) };
+        let Some((file, saved)) = SessionFile::find(self.first_address())? else { return Ok(None) };
         if saved.refresh_at_ms <= SystemClock.now_ms() {
             let request = SessionRequest { session: saved.session.clone() };
             match self.call_login(async |core| core.refresh(request).await).await {
@@ -180,6 +238,14 @@ impl AdminArgs {
     fn in_data_folder(&self, name: &str) -> Option<PathBuf> {
         Some(self.data.join(name)).filter(|file| file.try_exists().unwrap_or(true))
     }
+}
+
+/// Whether the core that has sent a status can change the cluster metadata without delay.
+fn is_fit(status: &StatusResponse) -> bool {
+    let is_slow = |core: &CoreStatus| core.node == status.node && !core.slow_cause.is_empty();
+    let is_current = |replica: &ReplicaStatus| replica.node == status.node && replica.is_current;
+    !status.cores.iter().any(is_slow)
+        && status.metadata.iter().flat_map(|group| &group.replicas).any(is_current)
 }
 
 /// The core does not accept the operator key, so asking again does not help.

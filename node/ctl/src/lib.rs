@@ -21,7 +21,7 @@ mod tenants;
 
 use anyhow::Result;
 use clap::Subcommand;
-use cluster::{ca, cores, edges, losses, settings, shards, status, tokens, upgrade};
+use cluster::{ca, clock, cores, edges, losses, settings, shards, status, tokens, upgrade};
 use futures::future::LocalBoxFuture;
 pub use rule_files::read_matching;
 
@@ -82,6 +82,9 @@ pub enum Command {
     /// Shows and changes the settings that all cores share, such as retention
     #[command(subcommand)]
     Settings(settings::SettingsCommand),
+    /// Confirms a jump of the cluster time, so that data expires by it
+    #[command(subcommand)]
+    Clock(clock::ClockCommand),
     /// Monitors and finishes a rolling upgrade
     #[command(subcommand)]
     Upgrade(upgrade::UpgradeCommand),
@@ -111,6 +114,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
             Command::Shard(command) => shards::run(command).await,
             Command::Edge(command) => edges::run(command).await,
             Command::Settings(command) => settings::run(command).await,
+            Command::Clock(command) => clock::run(command).await,
             Command::Upgrade(command) => upgrade::run(command).await,
         };
         done.map(|()| 0)

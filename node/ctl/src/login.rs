@@ -23,7 +23,7 @@ pub(crate) async fn login(admin: AdminArgs) -> Result<()> {
         let polled = admin.call_login(async |core| core.poll(request).await).await?;
         interval_ms += polled.slow_down_ms;
         let Some(session) = polled.session else { continue };
-        SessionFile::open(admin.address())?.save(&session)?;
+        SessionFile::open(admin.first_address())?.save(&session)?;
         match admin.output {
             Output::Json => print_json(&json!({ "name": session.name })),
             Output::Table => println!("Signed in as {}.", printable(&session.name)),
@@ -34,8 +34,8 @@ pub(crate) async fn login(admin: AdminArgs) -> Result<()> {
 }
 
 pub(crate) async fn logout(admin: AdminArgs) -> Result<()> {
-    let Some((file, saved)) = SessionFile::find(admin.address())? else {
-        bail!("you are not signed in at {}", admin.address());
+    let Some((file, saved)) = SessionFile::find(admin.first_address())? else {
+        bail!("you are not signed in at {}", admin.first_address());
     };
     let request = SessionRequest { session: saved.session };
     let ended = admin.call_login(async |core| core.logout(request).await).await;

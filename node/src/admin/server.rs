@@ -97,6 +97,11 @@ impl Admin for AdminService {
         Ok(Response::new(AcknowledgeLossResponse {}))
     }
 
+    async fn confirm_clock(&self, _: Request<ConfirmClockRequest>) -> Answer<ConfirmClockResponse> {
+        let confirmed = self.core.control.settings.confirm_clock().await;
+        answer(confirmed.map(|now_ms| ConfirmClockResponse { now_ms }))
+    }
+
     async fn rebuild_shards(
         &self,
         request: Request<RebuildShardsRequest>,

@@ -20,7 +20,7 @@ const TABLE_HEADER: &str = "
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
 /// once it evaluates rules, rejects data or fills its disk.
-const OF_CLUSTERS: [&str; 27] = [
+const OF_CLUSTERS: [&str; 29] = [
     "tributary_incidents_ongoing",
     "tributary_incident_search_lag_seconds",
     "tributary_incident_search_bytes",
@@ -45,6 +45,8 @@ const OF_CLUSTERS: [&str; 27] = [
     "tributary_core_up",
     "tributary_core_clock_offset_seconds",
     "tributary_cluster_edge_lag_seconds",
+    "tributary_cluster_edge_clock_offset_seconds",
+    "tributary_core_link_faulty",
     "tributary_upgrade_lock_held",
     "tributary_upgrade_failed_releases",
     "tributary_link_protocol_errors_total",

@@ -142,7 +142,7 @@ async fn start_core(
         backup::pending_restore_source(&*process.folder().disk, &config.backup).await?;
     let environment = Environment {
         disk: process.folder().disk.clone(),
-        clock: process.clock(),
+        clock: process.cluster_clock(),
         identity: process.endpoints().identity().cloned(),
         link,
         backup: backup::configured(&config.backup)?,

@@ -21,7 +21,7 @@ pub struct HealthArgs {
     /// cluster of a core is unhealthy
     #[arg(long)]
     strict: bool,
-    /// With --strict, prints a recorded loss of data without failing
+    /// With --strict, prints a recorded loss of data or diverged replicas without failing
     #[arg(long)]
     allow_losses: bool,
     #[command(flatten)]

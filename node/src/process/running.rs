@@ -14,7 +14,7 @@ use tributary_identity::NodeIdentity;
 use tributary_memory as memory;
 use tributary_model::Labels;
 use tributary_proto::Shards;
-use tributary_runtime::{Clock, SystemClock, TaskFailure, TaskGroup, metric_specs};
+use tributary_runtime::{Clock, ClusterClock, SystemClock, TaskFailure, TaskGroup, metric_specs};
 
 use super::data_folder::DataFolder;
 use super::disk_space;
@@ -42,7 +42,7 @@ pub(crate) struct Process {
     options: Options,
     folder: DataFolder,
     disk_space: watch::Receiver<DiskSpace>,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ClusterClock>,
     endpoints: Endpoints,
     registry: Registry,
     health: Health,
@@ -59,7 +59,7 @@ impl Process {
         health: Health,
     ) -> Result<Self> {
         let config = &options.config;
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+        let clock = ClusterClock::new(Arc::new(SystemClock));
         let mut stages = Stages::default();
         let endpoints =
             Endpoints::new(&config.listen, ports, identity, clock.clone(), &mut stages.input)?;
@@ -101,7 +101,13 @@ impl Process {
         self.disk_space.clone()
     }
 
+    /// The cluster time on a core, and the machine's clock on an edge.
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
+        self.clock.clone()
+    }
+
+    /// The clock of this process, for the core that sets it.
+    pub(crate) fn cluster_clock(&self) -> Arc<ClusterClock> {
         self.clock.clone()
     }
 

@@ -6,23 +6,25 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use ts_rs::TS;
 
-use crate::{CoreStatus, LossStatus, ShardStatus, StatusResponse};
+use crate::json::{given, name};
+use crate::{CoreStatus, FaultyLink, LossStatus, ShardStatus, StatusResponse};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
 #[serde(rename_all = "lowercase")]
 pub enum HealthLevel {
     #[default]
     Healthy,
-    /// All data is there and all writes succeed, but replicas are missing, lagging or moving.
+    /// All data is there and all writes succeed, but replicas are missing, lagging or moving, a core
+    /// or a link is avoided, or rules are not evaluated for the present.
     Degraded,
-    /// Some writes fail, or data is missing.
+    /// Some writes fail, data is missing, or replicas have diverged.
     Unhealthy,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, TS)]
 pub struct ClusterHealth {
     pub level: HealthLevel,
-    /// Whether all writes succeed. A cluster is then unhealthy only because of a loss.
+    /// Whether all writes succeed. A cluster is then unhealthy only because of its data.
     pub accepts_writes: bool,
     /// The reasons for a level other than `healthy`, as whole sentences.
     pub problems: Vec<String>,
@@ -32,6 +34,10 @@ impl StatusResponse {
     pub fn health(&self) -> ClusterHealth {
         let mut health = ClusterHealth::default();
         self.cores.iter().for_each(|core| health.check_core(core));
+        for (one, other, _) in self.faulty_links() {
+            let problem = format!("The link between {one} and {other} is broken or loses packets.");
+            health.add(HealthLevel::Degraded, problem);
+        }
         health.check_shards(&self.shards);
         for (name, group) in
             [("cluster metadata", &self.metadata), ("state of the rules", &self.rule_states)]
@@ -51,7 +57,22 @@ impl StatusResponse {
         for loss in self.losses.iter().filter(|loss| !loss.is_acknowledged) {
             health.add(HealthLevel::Unhealthy, loss.sentence());
         }
+        health.check_divergence(self);
         health
+    }
+
+    /// The names of the two ends of each faulty link, and that of a core which relays for one end.
+    pub fn faulty_links(&self) -> Vec<(&str, &str, Option<&str>)> {
+        let mut links = BTreeMap::<_, Option<&str>>::new();
+        for core in &self.cores {
+            for FaultyLink { to, relay } in &core.faulty_links {
+                let mut ends = [name(self, &core.node), name(self, to)];
+                ends.sort_unstable();
+                let known = links.entry(ends).or_default();
+                *known = known.or(given(relay).map(|relay| name(self, relay)));
+            }
+        }
+        links.into_iter().map(|([one, other], relay)| (one, other, relay)).collect()
     }
 
     /// Whether all cores are up, none is leaving, and every replica is caught up and on its
@@ -104,6 +125,33 @@ impl ClusterHealth {
     fn check_core(&mut self, core: &CoreStatus) {
         if let Some(state) = core.phase().leaving().or((!core.is_up).then_some("unreachable")) {
             self.add(HealthLevel::Degraded, format!("The core {} is {state}.", core.name));
+        }
+        if let Some(cause) = given(&core.slow_cause) {
+            let part = if cause == "cpu" { "process" } else { cause };
+            let problem = format!("The {part} of {} is much slower than the others.", core.name);
+            self.add(HealthLevel::Degraded, problem);
+        }
+        if core.is_reverted {
+            let problem = format!("The data folder of {} has gone back in time.", core.name);
+            self.add(HealthLevel::Degraded, problem);
+        }
+        if let Some(lag_ms) = core.rules_lag_ms {
+            let problem = format!("Rules and alerts are {} s behind the present.", lag_ms / 1000);
+            self.add(HealthLevel::Degraded, problem);
+        }
+    }
+
+    fn check_divergence(&mut self, status: &StatusResponse) {
+        if status.metadata.as_ref().is_some_and(|group| group.has_diverged) {
+            let problem = "The replicas of the cluster metadata have diverged.";
+            self.add(HealthLevel::Unhealthy, problem.into());
+        }
+        let diverged = status.shards.iter().filter(|shard| shard.has_diverged);
+        let shards = Vec::from_iter(diverged.map(|shard| shard.shard));
+        if !shards.is_empty() {
+            let problem =
+                format!("The replicas of these shards have diverged: {}.", ranges(&shards));
+            self.add(HealthLevel::Unhealthy, problem);
         }
     }
 
@@ -164,5 +212,17 @@ mod tests {
         assert_eq!(level(|status| status.shards[0].refusal = "it is full".into()), Unhealthy);
         assert_eq!(level(|status| status.metadata = Some(ShardStatus::default())), Unhealthy);
         assert_eq!(level(|status| status.losses[0].is_acknowledged = false), Unhealthy);
+    }
+
+    #[test]
+    fn gray_failures_are_not_healthy_and_warnings_change_no_level() {
+        use HealthLevel::{Degraded, Healthy, Unhealthy};
+        let link = FaultyLink::default();
+        assert_eq!(level(|status| status.cores[0].faulty_links = vec![link]), Degraded);
+        assert_eq!(level(|status| status.cores[0].slow_cause = "disk".into()), Degraded);
+        assert_eq!(level(|status| status.cores[0].is_reverted = true), Degraded);
+        assert_eq!(level(|status| status.cores[0].rules_lag_ms = Some(300_000)), Degraded);
+        assert_eq!(level(|status| status.shards[0].has_diverged = true), Unhealthy);
+        assert_eq!(level(|status| status.warnings = vec!["an edge is late".into()]), Healthy);
     }
 }

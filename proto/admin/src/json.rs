@@ -7,8 +7,8 @@ use serde::Serialize;
 use ts_rs::TS;
 
 use crate::{
-    BackupStatus, ClusterHealth, CoreStatus, DiskStatus, EdgeStatus, LossStatus, ReplicaStatus,
-    ShardStatus, StatusResponse,
+    BackupStatus, ClusterHealth, CoreStatus, DiskStatus, EdgeStatus, FaultyLink, LossStatus,
+    ReplicaStatus, ShardStatus, StatusResponse,
 };
 
 #[derive(Serialize, TS)]
@@ -61,6 +61,16 @@ pub struct CoreSummary<'a> {
     leaving: Option<&'a str>,
     problem: Option<&'a str>,
     disk: Option<DiskSummary>,
+    /// How far the core's clock is ahead of the cluster time.
+    clock_offset_ms: Option<i64>,
+    /// How long the slowest writes to the core's log have lately taken.
+    disk_latency_ms: Option<f64>,
+    /// Why the core is much slower than the others: `cpu`, `disk` or `network`.
+    slow_cause: Option<&'a str>,
+    /// The cores to which the link is broken or loses packets, each with the core that relays.
+    faulty_links: BTreeMap<&'a str, Option<&'a str>>,
+    /// Whether the core's data folder has gone back in time, and is not yet copied again.
+    reverted: bool,
 }
 
 #[derive(Serialize, TS)]
@@ -82,6 +92,8 @@ pub struct ShardSummary<'a> {
     /// Why the shard accepts no writes.
     write_problem: Option<&'a str>,
     moving: bool,
+    /// Whether replicas differ that have applied the same entries.
+    diverged: bool,
     bytes: u64,
     bytes_to_copy: u64,
     replicas: Vec<ReplicaSummary<'a>>,
@@ -113,6 +125,8 @@ pub struct EdgeSummary<'a> {
     behind: bool,
     waiting_messages: u64,
     waiting_bytes: u64,
+    /// How far the edge's clock is ahead of the cluster time.
+    clock_offset_ms: Option<i64>,
 }
 
 pub fn status_to_json(status: &StatusResponse) -> ClusterSummary<'_> {
@@ -152,6 +166,9 @@ pub fn cores_to_json<'a>(status: &'a StatusResponse) -> Vec<CoreSummary<'a>> {
     let core = |core: &'a CoreStatus| {
         let round_trips =
             core.round_trips_us.iter().map(|(to, us)| (name(status, to), *us as f64 / 1000.0));
+        let faulty_links = core.faulty_links.iter().map(|FaultyLink { to, relay }| {
+            (name(status, to), given(relay).map(|relay| name(status, relay)))
+        });
         CoreSummary {
             node: &core.node,
             name: &core.name,
@@ -166,6 +183,11 @@ pub fn cores_to_json<'a>(status: &'a StatusResponse) -> Vec<CoreSummary<'a>> {
             leaving: core.phase().leaving(),
             problem: given(&core.problem),
             disk: core.disk.map(disk_to_json),
+            clock_offset_ms: core.clock_offset_ms,
+            disk_latency_ms: core.disk_latency_us.map(|us| us as f64 / 1000.0),
+            slow_cause: given(&core.slow_cause),
+            faulty_links: faulty_links.collect(),
+            reverted: core.is_reverted,
         }
     };
     status.cores.iter().map(core).collect()
@@ -203,6 +225,7 @@ pub fn shards_to_json<'a>(status: &'a StatusResponse) -> Vec<ShardSummary<'a>> {
         shortage: given(&shard.shortage),
         write_problem: shard.write_problem(),
         moving: shard.is_moving,
+        diverged: shard.has_diverged,
         bytes: shard.bytes,
         bytes_to_copy: shard.bytes_to_copy,
         replicas: shard.replicas.iter().map(replica).collect(),
@@ -225,5 +248,6 @@ pub fn edge_to_json(edge: &EdgeStatus) -> EdgeSummary<'_> {
         behind: edge.is_lagging,
         waiting_messages: edge.waiting_messages,
         waiting_bytes: edge.waiting_bytes,
+        clock_offset_ms: edge.clock_offset_ms,
     }
 }

@@ -49,7 +49,7 @@ fn exchanges() -> Vec<Exchange> {
     let vote = Some(VOTE);
     let commands = acks().map(CommandResponse::from);
     let hello = Hello { edge: BYTES, ..Hello::default() };
-    let welcome = HelloResponse { cluster: BYTES, shards: 16, level: 2 };
+    let welcome = HelloResponse { cluster: BYTES, shards: 16, level: 2, clock_offset_ms: -5 };
     let core = CoreMember { address: "a:7443".into(), name: "a".into(), ..Default::default() };
     let identity = CoreIdentity { node: 7, ..Default::default() };
     let reads = [ReadResponse { outcome: Some(ReadOutcome::Data(BYTES)) }, lags_in(&[3])];
@@ -121,6 +121,11 @@ fn exchanges() -> Vec<Exchange> {
             [LabelSetCounts::default()],
         ),
         exchange(FetchCa::default(), ResponseKind::FetchCa, [FetchedCa::default()]),
+        exchange(
+            Relay::new(7, 0, Status {}.into()),
+            Relay::response,
+            [ResponseKind::Status(BYTES)],
+        ),
         exchange(append, ResponseKind::AppendEntries, appended),
         exchange(
             RequestVote { raft_group: 3, vote, last: ENTRY, is_pre_vote: true },
@@ -182,6 +187,7 @@ fn no_request_allows_an_incomplete_answer() {
         ResponseKind::Propose(CommandResponse::default()),
         ResponseKind::ProposeBundle(BundleResponse::default()),
         ResponseKind::Heartbeat(HeartbeatResponse::default()),
+        ResponseKind::Relay(Bytes::new()),
         ResponseKind::ReadShards(lags_in(&[])),
         ResponseKind::ReadShards(lags_in(&[9])),
         ResponseKind::RequestVote(RequestVoteResponse::default()),
@@ -193,4 +199,12 @@ fn no_request_allows_an_incomplete_answer() {
             "{answer:?}"
         );
     }
+}
+
+#[test]
+fn a_request_is_relayed_only_once() {
+    let relay = Relay::new(7, 0, Status {}.into());
+    assert_eq!(relay.inner(), Some(Status {}.into()));
+    assert_eq!(Relay::new(8, 0, relay.into()).inner(), None);
+    assert_eq!(Relay { request: BYTES, ..Relay::default() }.inner(), None);
 }

@@ -38,3 +38,15 @@ impl ProposeBundle {
     /// How long a core waits for the other shards of a bundle, once half of them have responded.
     pub const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(2);
 }
+
+impl SlowCause {
+    /// The value of the label `cause`. It is empty for a core that is not slow.
+    pub fn label(self) -> &'static str {
+        match self {
+            SlowCause::None => "",
+            SlowCause::Cpu => "cpu",
+            SlowCause::Disk => "disk",
+            SlowCause::Network => "network",
+        }
+    }
+}

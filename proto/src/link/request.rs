@@ -1,6 +1,7 @@
 //! Defines which response the protocol allows for each request.
 
 use bytes::Bytes;
+use prost::Message;
 
 use crate::generated::link::v1::link_request::Kind as RequestKind;
 use crate::generated::link::v1::link_response::Kind as ResponseKind;
@@ -89,6 +90,7 @@ requests! {
     ShareNames(ShareNames) -> Empty = |_, answer| Some(answer);
     CountLabelSets(CountLabelSets) -> LabelSetCounts = |_, answer| Some(answer);
     FetchCa(FetchCa) -> FetchedCa = |_, answer| Some(answer);
+    Relay(Relay) -> ResponseKind = |_, answer| LinkResponse::decode(answer).ok()?.kind;
     AppendEntries(AppendEntries) -> append_response::Outcome = |_, answer| answer.outcome;
     RequestVote(RequestVote) -> RequestVoteResponse = |_, answer| answer.vote.is_some().then_some(answer);
     Forward(Forward) -> forward_response::Outcome = |_, answer| answer.outcome.filter(has_no_empty_answer);
@@ -100,6 +102,33 @@ requests! {
     TransferLeadership(TransferLeadership) -> Empty = |_, answer| Some(answer);
 }
 
+/// A core that relays a request leaves the check of the response to the sender.
+impl Request for RequestKind {
+    type Response = ResponseKind;
+
+    fn check(&self, answer: ResponseKind) -> Option<ResponseKind> {
+        Some(answer)
+    }
+}
+
+impl Relay {
+    pub fn new(core: u64, traffic: u32, request: RequestKind) -> Self {
+        let request = LinkRequest { to: None, kind: Some(request) };
+        Relay { core, traffic, request: request.encode_to_vec().into() }
+    }
+
+    /// The request to pass on. It is `None` if that is malformed, or would be relayed once more.
+    pub fn inner(&self) -> Option<RequestKind> {
+        let request = LinkRequest::decode(self.request.clone()).ok()?.kind?;
+        (!matches!(request, RequestKind::Relay(_))).then_some(request)
+    }
+
+    /// The response to a `Relay` whose inner request has got `answer`.
+    pub fn response(answer: ResponseKind) -> ResponseKind {
+        ResponseKind::Relay(LinkResponse { kind: Some(answer) }.encode_to_vec().into())
+    }
+}
+
 /// The description of the cluster that a core sends to an edge.
 #[derive(Clone, Copy, Debug)]
 pub struct Welcome {
@@ -107,12 +136,14 @@ pub struct Welcome {
     pub shards: u16,
     /// The format level that the cluster uses.
     pub level: u32,
+    /// How far the edge's clock is ahead of the cluster time.
+    pub clock_offset_ms: i64,
 }
 
 fn welcome(answer: &HelloResponse) -> Option<Welcome> {
     let cluster = answer.cluster[..].try_into().ok()?;
     let shards = u16::try_from(answer.shards).ok().filter(|shards| *shards > 0)?;
-    Some(Welcome { cluster, shards, level: answer.level })
+    Some(Welcome { cluster, shards, level: answer.level, clock_offset_ms: answer.clock_offset_ms })
 }
 
 fn answers_each_shard(request: &ProposeBundle, answers: &[CommandResponse]) -> bool {

@@ -19,6 +19,8 @@ pub(crate) struct Activity {
     pub(crate) reminder: LastSeen,
     /// The write to the log that is under way began.
     pub(crate) writing: LastSeen,
+    /// The longest write that has ended since this was last taken.
+    longest_write: Mutex<Option<Duration>>,
     /// The state machine began to apply the entries on which it is working.
     pub(crate) applying: LastSeen,
     /// The shard has refused a message because earlier batches are missing, and has begun to do so.
@@ -41,6 +43,18 @@ impl Activity {
         [&self.writing, &self.applying]
             .iter()
             .any(|work| work.at().is_some_and(|began| began.elapsed() >= RECENT))
+    }
+
+    pub(crate) fn end_write(&self) {
+        let mut longest = self.longest_write.lock();
+        *longest = self.writing.elapsed().max(*longest);
+        self.writing.clear();
+    }
+
+    /// The longest write to the log since the last call, including the one that is under way.
+    pub(crate) fn take_longest_write(&self) -> Option<Duration> {
+        let ended = self.longest_write.lock().take();
+        ended.max(self.writing.elapsed())
     }
 
     /// A copy outlasts 20 seconds without a response, and pauses to keep to its rate.
@@ -72,6 +86,10 @@ impl LastSeen {
 
     pub(crate) fn at(&self) -> Option<Instant> {
         *self.0.lock()
+    }
+
+    fn elapsed(&self) -> Option<Duration> {
+        self.at().map(|seen| seen.elapsed())
     }
 
     pub(crate) fn is_within(&self, limit: Duration) -> bool {

@@ -139,7 +139,7 @@ impl RaftLog {
                 written => break written,
             }
         };
-        self.activity.writing.clear();
+        self.activity.end_write();
         written.map_err(io::Error::other)
     }
 

@@ -153,6 +153,13 @@ impl MetadataReplica {
         (applied.entries, applied.encode())
     }
 
+    /// Returns the number of applied entries, and a digest of the content. It is `None` while
+    /// entries are being applied, which may wait for the disk.
+    pub(crate) fn digest(&self) -> Option<(u64, u64)> {
+        let applied = self.applied.try_lock().ok()?;
+        Some((applied.entries, applied.digest()))
+    }
+
     /// Replaces this replica by an export of another one. The members must be last in `metadata`:
     /// until they are written, the replica counts as damaged.
     pub(crate) async fn replace(

@@ -204,6 +204,10 @@ impl MemberClient {
         request: R,
         bulk: Bytes,
     ) -> Result<R::Response, Unreachable<TypeConfig>> {
+        // The runner is about to stop openraft.
+        if self.node.is_stale(self.id) {
+            return Err(unreachable("this core's replica has gone back in time"));
+        }
         self.node.ask(self.member, traffic, request, bulk).await.map_err(unreachable)
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::{Content, Membership, RaftGroupId};
-use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
+use tributary_runtime::{ClusterClock, Shutdown};
 use tributary_wal::streams::{StreamId, StreamsHandle, StreamsService};
 
 use crate::adapter::local_replica::LocalReplica;
@@ -53,5 +53,12 @@ pub(crate) fn node(id: u64) -> Arc<RaftNode> {
     let options = |id| CoreOptions { name: format!("core-{id}"), ..CoreOptions::default() };
     let mut membership = Membership::first(1, options(1).member(), 1, Default::default());
     membership.cores.extend([2, 3].map(|id| (id, options(id).member())));
-    RaftNode::new(id, options(id), membership, None, None, Arc::new(ManualClock::at_ms(0)))
+    RaftNode::new(
+        id,
+        options(id),
+        membership,
+        None,
+        None,
+        ClusterClock::new(Arc::new(ManualClock::at_ms(0))),
+    )
 }

@@ -11,11 +11,13 @@ use tributary_metadata::{
 };
 use tributary_proto::ShardId;
 use tributary_proto::link::{Identify, Request, RequestKind};
-use tributary_runtime::{Metric, NamedBudget};
+use tributary_runtime::{Clock, Metric, NamedBudget};
 use tributary_store::{LogPosition, Replica, StoreHandle};
 
+use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::types::leader_of;
 use crate::error::ReplicationError;
+use crate::node::core_condition::CoreCondition;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::applied_log::AppliedLog;
@@ -39,16 +41,6 @@ impl Cluster {
     /// The id of this core.
     pub fn id(&self) -> u64 {
         self.node.id
-    }
-
-    pub fn now_ms(&self) -> i64 {
-        self.node.clock.now_ms()
-    }
-
-    /// The latest time that this core's clock and most clocks of the cluster have reached. It is
-    /// `None` unless most cores answer.
-    pub fn agreed_now_ms(&self) -> Option<i64> {
-        self.node.agreed_now_ms()
     }
 
     /// The shards. The store passes each proposal to the leader of its shard.
@@ -81,6 +73,48 @@ impl Cluster {
         let mut budgets = self.store().budgets();
         budgets.push(self.groups.copy_budget());
         budgets
+    }
+}
+
+/// The clocks (decision 0099).
+impl Cluster {
+    /// The cluster time: the median of the cores' clocks.
+    pub fn now_ms(&self) -> i64 {
+        self.node.clock.now_ms()
+    }
+
+    /// The cluster time, less a jump ahead by more than a day that no operator has confirmed.
+    pub fn steady_now_ms(&self) -> i64 {
+        self.node.deletion_clock.without_jump(self.now_ms())
+    }
+
+    /// Whether this core has compared its clock with enough others. Before that it may be wrong.
+    pub fn has_checked_time(&self) -> bool {
+        self.node.has_checked_time()
+    }
+
+    /// Whether the clocks of a quorum agree now.
+    pub fn has_agreed_time(&self) -> bool {
+        self.node.agree_on_time()
+    }
+
+    /// The time by which data and backups expire. It does not follow a jump of the cluster time, and
+    /// is `None` while the clocks do not agree.
+    pub fn deletion_ms(&self) -> Option<i64> {
+        self.node.deletion_ms()
+    }
+
+    /// Lets the deletion clock jump to the cluster time, and returns that time.
+    pub async fn confirm_time(&self) -> Result<i64, ReplicationError> {
+        if !self.has_agreed_time() {
+            return Err(ReplicationError::ClocksDisagree);
+        }
+        let now_ms = self.now_ms();
+        self.node.deletion_clock.set(now_ms);
+        if let Some(file) = &self.node.file {
+            self.node.deletion_clock.save(&*file.disk).await?;
+        }
+        Ok(now_ms)
     }
 }
 
@@ -169,6 +203,15 @@ impl Cluster {
         Some(self.group(group).running()?.applied().entries)
     }
 
+    /// The number of entries in the local replica of the cluster metadata, and a digest of it. It is
+    /// `None` unless that runs and is idle.
+    pub fn metadata_digest(&self) -> Option<(u64, u64)> {
+        match &self.groups.meta.running()?.replica {
+            LocalReplica::Meta(replica) => replica.digest(),
+            LocalReplica::Shard(_) => None,
+        }
+    }
+
     /// The end of the local log. For a shard on which Raft does not run, it is that of the applied
     /// entries.
     pub fn log_end(&self, group: RaftGroupId) -> Option<LogPosition> {
@@ -253,10 +296,13 @@ impl Cluster {
 
     /// Whether at least half of the staying cores have answered within two election timeouts.
     pub fn reaches_half_of_cores(&self) -> bool {
-        let membership = self.membership();
-        let limit = 2 * self.node.election_timeout();
-        let heard = membership.staying().filter(|(core, _)| self.silence(*core) <= limit);
-        2 * heard.count() >= membership.staying().count()
+        self.node.reaches_half_of_cores()
+    }
+
+    /// Whether this core is slow, and another one that is up is not.
+    pub fn should_shed_work(&self) -> bool {
+        let can_take_over = |core: &u64| self.is_up(*core) && !self.node.is_avoided(*core);
+        self.node.is_avoided(self.id()) && self.other_cores().iter().any(can_take_over)
     }
 
     /// For how long a core has not answered heartbeats. It is zero for this core.
@@ -270,9 +316,16 @@ impl Cluster {
         peer.report().and(peer.round_trip())
     }
 
-    /// The time that another core has reported with its latest heartbeat, if it is up.
-    pub fn reported_now_ms(&self, core: u64) -> Option<i64> {
-        Some(self.node.report_of(core)?.now_ms)
+    /// Returns `None` unless the core is this one, or answers heartbeats.
+    pub fn condition_of(&self, core: u64) -> Option<CoreCondition> {
+        self.node.condition_of(core)
+    }
+
+    /// The running cores to which the link is broken or unreliable, each with the core that relays
+    /// the requests, if there is one.
+    pub fn faulty_links(&self) -> Vec<(u64, Option<u64>)> {
+        let faulty = self.node.peers().into_iter().filter(|peer| peer.has_faulty_link());
+        faulty.map(|peer| (peer.id, peer.relay().map(|relay| relay.id))).collect()
     }
 
     pub fn is_low_on_space(&self, core: u64) -> bool {

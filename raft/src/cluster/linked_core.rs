@@ -17,7 +17,7 @@ use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_metadata::{Departure, Membership, RestoredState};
 use tributary_proto::link::{CoreIdentity, Join, RequestKind, ResponseKind};
-use tributary_runtime::Clock;
+use tributary_runtime::ClusterClock;
 use tributary_store::Store;
 use tributary_wal::message::{inflated_bundle_bytes, inflated_bytes};
 
@@ -115,7 +115,7 @@ impl LinkedCore {
 
     /// Finds the core's cluster. A core without data waits until it has joined or bootstrapped one.
     /// The link must answer meanwhile.
-    pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
+    pub async fn join(&self, clock: Arc<ClusterClock>) -> Result<Arc<RaftNode>, MembershipError> {
         let mut membership = match self.file.record().membership {
             Some(membership) => membership,
             None => Box::pin(self.find_cluster()).await?,

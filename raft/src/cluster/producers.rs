@@ -1,7 +1,11 @@
 //! The cluster as the target of an edge's messages, whether the edge is in this process or not.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
-use tracing::error;
+use tokio::task::JoinError;
+use tokio::time::sleep;
+use tracing::{error, warn};
 use tributary_metadata::{DataLoss, LossCause, MetadataCommand};
 use tributary_proto::link::{EdgeProducers, ListProducers, ReportLoss, ShardProgress};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
@@ -11,6 +15,11 @@ use crate::cluster::handle::Cluster;
 use crate::error::ReplicationError;
 use crate::replication::raft_groups::ChangeError;
 
+/// A watermark that is further ahead of the cluster time is from a clock that is wrong.
+const MAX_WATERMARK_LEAD_MS: i64 = 10_000;
+/// The beginning of 2026. No release existed then, so an earlier watermark is from a wrong clock.
+const EARLIEST_WATERMARK_MS: i64 = 1_767_225_600_000;
+
 #[async_trait]
 impl Shards for Cluster {
     async fn count(&self) -> u16 {
@@ -18,8 +27,13 @@ impl Shards for Cluster {
     }
 
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
+        // The shards check timestamps against the time at which this core has received them.
+        if !self.has_checked_time() {
+            let reason = "this core has not yet compared its clock with the others".into();
+            return Err(ProposeError::Unavailable { shard, reason });
+        }
         let is_gap = matches!(message, ProducerMessage::Gap { .. });
-        let ack = self.store.propose(shard, message).await?;
+        let ack = self.propose_with_plausible_watermark(shard, message).await?;
         let activity = &self.groups.of(shard).activity;
         match ack {
             Ack::OutOfSequence(_) => activity.record_refusal(),
@@ -94,6 +108,63 @@ impl Cluster {
             return Err(ReplicationError::Rebuilt(shard.into()));
         }
         Ok(EdgeProducers { timeline: timeline.0, ..producers })
+    }
+
+    /// Keeps the wrong clock of an edge from doing harm that outlasts it.
+    async fn propose_with_plausible_watermark(
+        &self,
+        shard: ShardId,
+        message: ProducerMessage,
+    ) -> Result<Ack, ProposeError> {
+        let now_ms = self.now_ms();
+        match message.watermark_ms() {
+            // The edge would count as complete until that time, whether it sends or not.
+            Some(watermark_ms) if watermark_ms > now_ms + MAX_WATERMARK_LEAD_MS => {
+                let message = message.with_watermark(now_ms - now_ms % MAX_WATERMARK_LEAD_MS);
+                // The task goes on if the edge stops waiting, since the shard's next response would
+                // not tell of a loss.
+                let proposed = tokio::spawn(self.clone().propose_from_the_future(shard, message));
+                let unavailable = |error: JoinError| ProposeError::Unavailable {
+                    shard,
+                    reason: error.to_string(),
+                };
+                proposed.await.map_err(unavailable)?
+            }
+            // The shard may take a new producer for one that has expired long ago.
+            Some(..EARLIEST_WATERMARK_MS) => {
+                match self.store.propose(shard, message.clone()).await? {
+                    Ack::ProducerClosed => {
+                        self.store.propose(shard, message.with_watermark(i64::MIN)).await
+                    }
+                    ack => Ok(ack),
+                }
+            }
+            _ => self.store.propose(shard, message).await,
+        }
+    }
+
+    /// Records a loss if the shard drops samples which an edge has acknowledged by its own clock.
+    async fn propose_from_the_future(
+        self,
+        shard: ShardId,
+        message: ProducerMessage,
+    ) -> Result<Ack, ProposeError> {
+        let edge = message.producer().edge;
+        let ack = self.store.propose(shard, message).await?;
+        if ack != Ack::AppliedInPart {
+            return Ok(ack);
+        }
+        let now_ms = self.now_ms();
+        let mut loss = DataLoss::after(LossCause::MissingBatches, now_ms, now_ms, [shard.0]);
+        let name = self.metadata().edges.get(&edge.to_string()).map(|edge| edge.name.to_string());
+        warn!(edge = name, %shard, "samples are dropped, since the edge's clock is far ahead of the cluster time");
+        loss.edges.extend(name);
+        while let Err(ChangeError::Unavailable(_)) = self.record_loss(loss.clone()).await
+            && !self.is_stopping()
+        {
+            sleep(Duration::from_secs(1)).await;
+        }
+        Ok(ack)
     }
 
     fn loss_of(&self, edge: EdgeId, report: &ReportLoss) -> Result<DataLoss, ChangeError> {

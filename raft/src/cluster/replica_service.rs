@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tributary_link::LinkError;
 use tributary_model::codec::DecodeError;
 use tributary_proto::EdgeId;
 use tributary_proto::link::{
-    Empty, ForwardResponse, ReadOutcome, ReadResponse, ReadShards, RequestKind, ResponseKind,
-    ShardList,
+    Empty, ForwardResponse, ReadOutcome, ReadResponse, ReadShards, Relay, RequestKind,
+    ResponseKind, ShardList,
 };
 use tributary_store::DeleteRequest;
 
 use crate::cluster::handle::Cluster;
 use crate::cluster::shard_reads::ShardReader;
 use crate::error::ReplicationError;
+use crate::node::peer::Traffic;
 use crate::replication::exports::ReplicaExports;
 
 /// How long a read waits for entries that the asking core has applied already.
@@ -60,6 +62,7 @@ impl ReplicaService {
             RequestKind::Heartbeat(request) => {
                 ResponseKind::Heartbeat(groups.answer_heartbeat(&request)?)
             }
+            RequestKind::Relay(request) => Box::pin(self.relay(request, bulk)).await?,
             RequestKind::ReadShards(request) => ResponseKind::ReadShards(ReadResponse {
                 outcome: Some(self.read(&request, bulk).await?),
             }),
@@ -119,6 +122,17 @@ impl ReplicaService {
                 ResponseKind::ReleaseExport(Empty {})
             }
         })
+    }
+
+    async fn relay(&self, relay: Relay, bulk: Bytes) -> Result<ResponseKind, ReplicationError> {
+        let (Some(traffic), Some(request)) = (Traffic::from_number(relay.traffic), relay.inner())
+        else {
+            return Ok(ResponseKind::Rejected("the request to relay is malformed".into()));
+        };
+        match self.cluster.node.peer(relay.core)?.ask_directly(traffic, request, bulk).await {
+            Err(LinkError::Rejected(reason)) => Ok(ResponseKind::Rejected(reason)),
+            answer => Ok(Relay::response(answer?)),
+        }
     }
 
     async fn read(

@@ -72,12 +72,14 @@ impl ShardReads {
         parts
     }
 
-    /// The cores that have failed lately, are down, or are stopping.
+    /// The cores that have failed lately, or are down, slow or stopping.
     fn avoided(&self) -> HashSet<u64> {
         let mut failed = self.avoided.lock();
         failed.retain(|_, until| *until > Instant::now());
-        let is_away =
-            |core: &u64| self.cluster.node.report_of(*core).is_none_or(|report| report.is_stopping);
+        let node = &self.cluster.node;
+        let is_away = |core: &u64| {
+            node.is_avoided(*core) || node.report_of(*core).is_none_or(|report| report.is_stopping)
+        };
         self.cluster
             .other_cores()
             .into_iter()

@@ -1,19 +1,29 @@
 //! Another core of the cluster: the links to it, and what its responses to heartbeats say about it.
+//!
+//! While the direct link is bad, all requests go through a third core, the **relay**. So a partial
+//! network partition changes nothing for the Raft groups, queries or the status (decision 0098).
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_link::{Link, LinkError};
-use tributary_proto::link::{HeartbeatResponse, Request};
+use tributary_proto::link::{HeartbeatResponse, Relay, Request, RequestKind, ResponseKind};
 
 use crate::node::core_links::{CoreLinks, RESPONSE_TIMEOUT};
+use crate::node::link_health::LinkHealth;
+use crate::node::peer_report::PeerReport;
 
 /// How long a core may take for a query or an export. QUIC notices much earlier that a core is
 /// gone.
 const BULK_TIMEOUT: Duration = Duration::from_secs(3600);
+/// A link is reported as faulty after this time. Requests are also relayed for a moment when a core
+/// stops or starts, since the others do not all notice that at once.
+const REPORT_FAULT_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct Peer {
     pub(crate) id: u64,
@@ -22,6 +32,14 @@ pub(crate) struct Peer {
     /// When this process has learnt of the core.
     known_since: Instant,
     report: Mutex<Option<PeerReport>>,
+    /// The longest time between two reports since this was last taken.
+    longest_gap: Mutex<Duration>,
+    /// The cores to which this one can relay, each with the round trip in microseconds.
+    good_links: Mutex<BTreeMap<u64, u64>>,
+    direct: Mutex<LinkHealth>,
+    relay: Mutex<Weak<Peer>>,
+    /// Since when requests are relayed, or the direct link loses many packets.
+    faulty_since: Mutex<Option<Instant>>,
 }
 
 /// A kind of traffic. Each has a connection of its own, so that large messages do not hold up
@@ -42,20 +60,20 @@ struct Route {
     links: [Link; 3],
 }
 
-/// The latest response of a core to a heartbeat.
-#[derive(Clone, Copy)]
-pub(crate) struct PeerReport {
-    pub(crate) at: Instant,
-    /// The core's clock at that time.
-    pub(crate) now_ms: i64,
-    pub(crate) is_low_on_space: bool,
-    pub(crate) is_stopping: bool,
-}
-
 impl Peer {
     pub(crate) fn new(id: u64, address: &str, links: CoreLinks) -> Arc<Self> {
-        let route = Mutex::new(Route::new(id, address, &links));
-        Arc::new(Peer { id, links, route, known_since: Instant::now(), report: Mutex::default() })
+        Arc::new(Peer {
+            id,
+            route: Mutex::new(Route::new(id, address, &links)),
+            links,
+            known_since: Instant::now(),
+            report: Mutex::default(),
+            longest_gap: Mutex::default(),
+            good_links: Mutex::default(),
+            direct: Mutex::new(LinkHealth::new(Instant::now())),
+            relay: Mutex::default(),
+            faulty_since: Mutex::default(),
+        })
     }
 
     pub(crate) async fn ask<R: Request>(
@@ -64,8 +82,25 @@ impl Peer {
         request: R,
         bulk: Bytes,
     ) -> Result<R::Response, LinkError> {
+        let Some(relay) = self.relay() else {
+            return self.ask_directly(traffic, request, bulk).await;
+        };
+        let answer = relay.pass_on(self.id, traffic, request.clone().into(), bulk).await?;
+        request.check(answer).ok_or_else(|| self.invalid_relayed_response())
+    }
+
+    pub(crate) async fn ask_directly<R: Request>(
+        &self,
+        traffic: Traffic,
+        request: R,
+        bulk: Bytes,
+    ) -> Result<R::Response, LinkError> {
         let route = self.route.lock().clone();
-        route.links[traffic as usize].ask(request, bulk).await
+        let answer = route.links[traffic as usize].ask(request, bulk).await?;
+        if let Traffic::Control = traffic {
+            self.direct.lock().note_answer(Instant::now());
+        }
+        Ok(answer)
     }
 
     /// Sends later requests to this address. A wrong address does no harm, since only this id
@@ -77,14 +112,25 @@ impl Peer {
         }
     }
 
+    /// The round trip on the way that requests take, if there is a connection.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
-        self.route.lock().links[Traffic::Control as usize].round_trip()
+        match self.relay() {
+            Some(relay) => relay.round_trip_to(self.id),
+            None => self.direct_round_trip(),
+        }
     }
 
-    pub(crate) fn note_answer(&self, answer: &HeartbeatResponse) {
-        let HeartbeatResponse { now_ms, is_low_on_space, is_stopping, .. } = *answer;
-        *self.report.lock() =
-            Some(PeerReport { at: Instant::now(), now_ms, is_low_on_space, is_stopping });
+    pub(crate) fn note_answer(&self, answer: &HeartbeatResponse, asked_at: Instant) {
+        let mut longest_gap = self.longest_gap.lock();
+        *longest_gap = self.silence().max(*longest_gap);
+        *self.report.lock() = Some(PeerReport::new(answer, asked_at));
+        self.good_links.lock().clone_from(&answer.good_links);
+    }
+
+    /// The longest time without a response since the last call.
+    pub(crate) fn take_longest_gap(&self) -> Duration {
+        let ended = std::mem::take(&mut *self.longest_gap.lock());
+        ended.max(self.silence())
     }
 
     pub(crate) fn report(&self) -> Option<PeerReport> {
@@ -94,6 +140,85 @@ impl Peer {
     /// Returns the time since the core last responded to this process.
     pub(crate) fn silence(&self) -> Duration {
         self.report().map_or(self.known_since, |report| report.at).elapsed()
+    }
+}
+
+/// The choice between the direct link and a relay.
+impl Peer {
+    /// Judges the direct link, and chooses the way for later requests among `peers`.
+    pub(crate) fn choose_route(&self, max_silence: Duration, peers: &[Arc<Peer>]) {
+        let totals = self.route.lock().links[Traffic::Control as usize].packet_counts();
+        let mut direct = self.direct.lock();
+        direct.observe(Instant::now(), max_silence, totals);
+        let is_good = direct.is_good();
+        let is_silent = direct.is_silent();
+        let is_lossy = direct.is_lossy();
+        drop(direct);
+
+        // A bad link to the relay is better than none.
+        let can_relay = |other: &&Arc<Peer>| {
+            let link = other.direct.lock();
+            link.is_good() || is_silent && !link.is_silent()
+        };
+        let others = peers.iter().filter(|other| !is_good && other.id != self.id).filter(can_relay);
+        let with_round_trips =
+            others.filter_map(|other| Some((other.round_trip_to(self.id)?, other)));
+        let relay = with_round_trips.min_by_key(|(round_trip, _)| *round_trip);
+        *self.relay.lock() = relay.map(|(_, other)| Arc::downgrade(other)).unwrap_or_default();
+
+        let mut faulty_since = self.faulty_since.lock();
+        let is_faulty = relay.is_some() || is_lossy && !is_silent;
+        *faulty_since = is_faulty.then(|| faulty_since.unwrap_or_else(Instant::now));
+    }
+
+    /// The core through which requests go, unless they take the direct link.
+    pub(crate) fn relay(&self) -> Option<Arc<Peer>> {
+        self.relay.lock().upgrade()
+    }
+
+    /// Whether the core has been running for a while behind a link that is broken or unreliable.
+    pub(crate) fn has_faulty_link(&self) -> bool {
+        self.faulty_since.lock().is_some_and(|since| since.elapsed() >= REPORT_FAULT_AFTER)
+    }
+
+    /// The round trip of the direct link, if that is good enough to relay the requests of others.
+    pub(crate) fn good_round_trip(&self) -> Option<Duration> {
+        let is_good = self.direct.lock().is_good();
+        self.direct_round_trip().filter(|_| is_good)
+    }
+
+    fn direct_round_trip(&self) -> Option<Duration> {
+        self.route.lock().links[Traffic::Control as usize].round_trip()
+    }
+
+    /// The round trip to another core with this one as the relay, if it can be that.
+    fn round_trip_to(&self, core: u64) -> Option<Duration> {
+        let onward = Duration::from_micros(*self.good_links.lock().get(&core)?);
+        Some(self.direct_round_trip()?.saturating_add(onward))
+    }
+
+    fn pass_on(
+        &self,
+        core: u64,
+        traffic: Traffic,
+        request: RequestKind,
+        bulk: Bytes,
+    ) -> BoxFuture<'_, Result<ResponseKind, LinkError>> {
+        Box::pin(self.ask_directly(traffic, Relay::new(core, traffic as u32, request), bulk))
+    }
+
+    fn invalid_relayed_response(&self) -> LinkError {
+        let address = self.route.lock().address.clone();
+        let what = "a relayed response is not valid for its request".to_owned();
+        self.links.protocol_errors.report(&address, &what);
+        LinkError::Protocol { address, what }
+    }
+}
+
+impl Traffic {
+    /// The kind with the number that a `Relay` has.
+    pub(crate) fn from_number(number: u32) -> Option<Self> {
+        [Traffic::Control, Traffic::Entries, Traffic::Bulk].get(number as usize).copied()
     }
 }
 

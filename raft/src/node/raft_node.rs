@@ -10,16 +10,20 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tributary_access::Access;
-use tributary_metadata::{ClusterMetadata, Membership, RuleStates, Topology};
-use tributary_proto::link::Request;
+use tributary_metadata::{ClusterMetadata, Membership, RaftGroupId, RuleStates, Topology};
+use tributary_proto::link::{Request, SlowCause};
 use tributary_proto::{ShardId, Timeline};
-use tributary_runtime::Clock;
+use tributary_runtime::{Clock, ClusterClock};
 
 use crate::error::ReplicationError;
 use crate::node::core_links::CoreLinks;
+use crate::node::deletion_clock::DeletionClock;
 use crate::node::node_file::NodeFile;
 use crate::node::options::CoreOptions;
-use crate::node::peer::{Peer, PeerReport, Traffic};
+use crate::node::peer::{Peer, Traffic};
+use crate::node::peer_report::PeerReport;
+use crate::node::progress::Progress;
+use crate::node::slowness::Slowness;
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// A heartbeat and its response wait for a processor about this many times.
@@ -40,7 +44,10 @@ pub struct RaftNode {
     pub(crate) file: Option<Arc<NodeFile>>,
     /// `None` if no other node can reach this one.
     pub(crate) links: Option<CoreLinks>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) deletion_clock: DeletionClock,
+    pub(crate) progress: Progress,
+    pub(crate) slowness: Mutex<Slowness>,
     /// The membership that is in use, and what follows from it.
     pub(crate) topology: watch::Sender<Arc<Topology>>,
     /// The newest membership that the core has seen. It is used once it is saved.
@@ -65,7 +72,7 @@ impl RaftNode {
         membership: Membership,
         file: Option<Arc<NodeFile>>,
         links: Option<CoreLinks>,
-        clock: Arc<dyn Clock>,
+        clock: Arc<ClusterClock>,
     ) -> Arc<Self> {
         let membership = Arc::new(membership);
         let node = RaftNode {
@@ -75,6 +82,9 @@ impl RaftNode {
             file,
             links,
             clock,
+            deletion_clock: DeletionClock::default(),
+            progress: Progress::default(),
+            slowness: Mutex::default(),
             topology: watch::Sender::new(Arc::new(Topology::new(membership.clone()))),
             newest_membership: watch::Sender::new(membership.clone()),
             state: watch::Sender::default(),
@@ -248,15 +258,57 @@ impl RaftNode {
         }
     }
 
-    /// The latest time that this core's clock and most clocks of the cluster have reached. It is
-    /// `None` unless most cores answer. One clock that is ahead cannot move it.
-    pub(crate) fn agreed_now_ms(&self) -> Option<i64> {
+    /// The latest reports of the other cores that answer.
+    pub(crate) fn reports(&self) -> Vec<PeerReport> {
+        self.peers().iter().filter_map(|peer| self.report_of(peer.id)).collect()
+    }
+
+    /// The number of cores that are more than half of all. A core that is being replaced does not
+    /// count.
+    pub(crate) fn quorum(&self) -> usize {
         let membership = self.membership();
-        let own_ms = self.clock.now_ms();
-        let reports = membership.cores.keys().filter_map(|core| self.report_of(*core));
-        let mut clocks: Vec<_> = reports.map(|report| report.now_ms).chain([own_ms]).collect();
-        clocks.sort_unstable_by(|a, b| b.cmp(a));
-        clocks.get(membership.cores.len() / 2).map(|agreed_ms| own_ms.min(*agreed_ms))
+        membership.cores.keys().filter(|core| !membership.is_lost(**core)).count() / 2 + 1
+    }
+
+    /// Whether at least half of the staying cores have answered within two election timeouts.
+    pub(crate) fn reaches_half_of_cores(&self) -> bool {
+        let membership = self.membership();
+        let limit = 2 * self.election_timeout();
+        let is_heard = |core| self.peer(core).ok().is_none_or(|peer| peer.silence() <= limit);
+        let heard = membership.staying().filter(|(core, _)| is_heard(*core));
+        2 * heard.count() >= membership.staying().count()
+    }
+
+    /// Whether a core should have no work that another one can do: it has last said that it is slow,
+    /// or that it does not reach the others.
+    pub(crate) fn is_avoided(&self, core: u64) -> bool {
+        if core == self.id {
+            return self.slowness.lock().cause() != SlowCause::None;
+        }
+        let report = self.peer(core).ok().and_then(|peer| peer.report());
+        report.is_some_and(|report| report.slow_cause != SlowCause::None || report.is_cut_off)
+    }
+
+    /// The cores that should vote in a Raft group, in the order in which they should lead.
+    pub(crate) fn preferred_leaders(&self, group: RaftGroupId) -> Vec<u64> {
+        let mut voters = self.topology().voters[&group].clone();
+        // A core of release 0.1.0 would hand the leadership back at once.
+        if self.reports().iter().all(|report| report.latencies.is_some()) {
+            voters.sort_by_cached_key(|core| self.is_avoided(*core));
+        }
+        voters
+    }
+
+    /// The time by which data may be deleted. It is `None` while the clocks do not agree.
+    pub(crate) fn deletion_ms(&self) -> Option<i64> {
+        if !self.agree_on_time() {
+            return None;
+        }
+        let now_ms = self.clock.now_ms();
+        for vouched_ms in self.reports().iter().filter_map(|report| report.deletion_ms) {
+            self.deletion_clock.trust(vouched_ms.min(now_ms));
+        }
+        self.deletion_clock.advance(now_ms)
     }
 
     /// Reports an error in a part of a response that the link cannot check.

@@ -5,6 +5,8 @@
 //! reject it while they hear a leader. So a core that comes back after a pause or a network
 //! partition does not depose the leader.
 
+use std::time::Duration;
+
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -16,6 +18,12 @@ use crate::adapter::network::{self, id_from_wire, required_vote};
 use crate::error::ReplicationError;
 use crate::replication::leaderships::Leadership;
 use crate::replication::raft_group::RaftGroup;
+
+/// How long a slow leader waits for the entries that it has under way, before it transfers its
+/// leadership.
+const SLOW_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// After a revert, a core lets all others call an election first, since they may have more entries.
+const REVERTED_RANK: u32 = 6;
 
 impl RaftGroup {
     /// Calls an election whenever the Raft group has no leader. Returns when openraft has ended.
@@ -57,13 +65,14 @@ impl RaftGroup {
 
     /// The number of running cores that should lead rather than this one.
     fn rank(&self) -> u32 {
-        let topology = self.node.topology();
-        let preferred = topology.voters[&self.id].iter().take_while(|core| **core != self.node.id);
-        preferred.filter(|core| self.node.is_up(**core)).count() as u32
+        let in_order = self.node.preferred_leaders(self.id);
+        let preferred = in_order.iter().take_while(|core| **core != self.node.id);
+        let rank = preferred.filter(|core| self.node.is_up(**core)).count() as u32;
+        if self.node.progress.was_reverted_lately() { rank + REVERTED_RANK } else { rank }
     }
 
     fn may_lead(&self) -> bool {
-        !self.activity.is_stalled() && !self.node.is_stopping()
+        !self.activity.is_stalled() && !self.node.is_stopping() && self.node.has_heard_witnesses()
     }
 
     /// Whether a core has a caught-up replica, and is not about to stop.
@@ -75,9 +84,8 @@ impl RaftGroup {
     /// Transfers leadership to the best other voter, if this core is the leader and there is one.
     pub(super) async fn resign(&self) {
         let Some(leadership) = self.leadership() else { return };
-        let topology = self.node.topology();
-        let rank =
-            |core| topology.voters[&self.id].iter().take_while(|other| **other != core).count();
+        let in_order = self.node.preferred_leaders(self.id);
+        let rank = |core| in_order.iter().take_while(|other| **other != core).count();
         let stays =
             |voter: &u64| self.node.report_of(*voter).is_some_and(|report| !report.is_stopping);
         let successor = leadership
@@ -93,7 +101,7 @@ impl RaftGroup {
     }
 
     /// Makes `successor` the leader. Proposals wait meanwhile, but no longer than an election would
-    /// take.
+    /// take, unless this core is slow.
     pub(super) async fn transfer_leadership(
         &self,
         Leadership { instance, vote, .. }: &Leadership,
@@ -113,8 +121,9 @@ impl RaftGroup {
             });
             has_all.await.ok().map(|_| permit)
         };
+        let patience = if self.node.is_avoided(self.node.id) { SLOW_LEADER_TIMEOUT } else { limit };
         let permit =
-            timeout(limit, ready).await.ok().flatten().ok_or(ReplicationError::SlowSuccessor)?;
+            timeout(patience, ready).await.ok().flatten().ok_or(ReplicationError::SlowSuccessor)?;
         let instance = instance.clone();
         let vote = *vote;
         if instance.leading_vote() != Some(vote) || *self.leaders_vote.borrow() > Some(vote) {
@@ -146,6 +155,10 @@ impl RaftGroup {
         request: RequestVote,
     ) -> Result<RequestVoteResponse, ReplicationError> {
         let instance = self.instance_for(required_vote(request.vote)?)?;
+        if !self.node.has_heard_witnesses() {
+            let vote = Some(Default::default());
+            return Ok(RequestVoteResponse { vote, is_granted: false, last: None });
+        }
         if request.is_pre_vote {
             // The candidate and this core have got their last heartbeats at slightly different
             // times.

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_access::stored::Stored;
 use tributary_link::LinkError;
-use tributary_proto::link::{Heartbeat, HeartbeatResponse, LedGroup};
+use tributary_proto::link::{Heartbeat, HeartbeatResponse, Identify, LedGroup};
+use tributary_runtime::Clock;
 
 use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
@@ -20,7 +21,7 @@ use crate::replication::raft_groups::RaftGroups;
 
 /// The delay between a response and the next heartbeat. The shorter one applies if this core has
 /// won an election meanwhile.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a core may be silent before that is logged.
 const LOG_AFTER: Duration = Duration::from_secs(3);
@@ -28,12 +29,13 @@ const LOG_AFTER: Duration = Duration::from_secs(3);
 impl RaftGroups {
     /// Sends heartbeats to each core for as long as the membership lists it.
     pub(super) async fn send_heartbeats(&self) {
+        self.node.progress.asking_since.get_or_init(Instant::now);
         let mut topologies = self.node.topology.subscribe();
         let mut known = BTreeSet::new();
         let mut senders = FuturesUnordered::new();
         loop {
             let new = self.node.peers().into_iter().filter(|peer| known.insert(peer.id));
-            senders.extend(new.map(|peer| self.send_heartbeats_to(peer)));
+            senders.extend(new.map(|peer| self.keep_in_touch(peer)));
             tokio::select! {
                 _ = topologies.changed() => {}
                 Some(()) = senders.next() => {}
@@ -41,12 +43,43 @@ impl RaftGroups {
         }
     }
 
-    async fn send_heartbeats_to(&self, peer: Arc<Peer>) {
+    async fn keep_in_touch(&self, peer: Arc<Peer>) {
+        let choose_routes = async {
+            loop {
+                sleep(HEARTBEAT_INTERVAL).await;
+                peer.choose_route(self.node.election_timeout(), &self.node.peers());
+            }
+        };
+        // While the heartbeats are relayed, only these requests show when the link works again.
+        let probe_direct_link = async {
+            loop {
+                sleep(HEARTBEAT_INTERVAL).await;
+                if peer.relay().is_some() {
+                    let _ = peer.ask_directly(Traffic::Control, Identify {}, Bytes::new()).await;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.send_heartbeats_to(&peer) => {}
+            () = choose_routes => {}
+            () = probe_direct_link => {}
+        }
+    }
+
+    async fn send_heartbeats_to(&self, peer: &Peer) {
         let core = self.node.membership().name(peer.id);
         let mut elected = self.elected.subscribe();
         let mut is_logged = false;
+        let mut had_faulty_link = false;
         while self.node.peer(peer.id).is_ok() {
-            match self.send_heartbeat(&peer).await {
+            match (std::mem::replace(&mut had_faulty_link, peer.has_faulty_link()), had_faulty_link)
+            {
+                (false, true) => warn!(core, "the link to another core is broken or loses packets"),
+                (true, false) => info!(core, "the link to the other core is no longer avoided"),
+                _ => {}
+            }
+            match self.send_heartbeat(peer).await {
                 Err(reason) if !is_logged && peer.silence() > LOG_AFTER => {
                     warn!(core, %reason, "another core does not answer");
                     is_logged = true;
@@ -74,9 +107,14 @@ impl RaftGroups {
             address: self.node.options.address.clone(),
             membership_version: membership.version,
             leaderships: led.iter().map(|(_, lead)| *lead).collect(),
+            seen_mark: self.node.progress.seen_of(peer.id),
         };
+        let asked_at = Instant::now();
         let answer = peer.ask(Traffic::Control, heartbeat, Bytes::new()).await?;
-        peer.note_answer(&answer);
+        self.node.check_own_mark(peer.id, answer.seen_mark);
+        self.node.progress.note_mark_of(peer.id, answer.mark);
+        peer.note_answer(&answer, asked_at);
+        self.node.agree_on_time();
         if let Some(newer) = Stored::decode(&answer.membership) {
             self.node.offer_membership(&newer);
         }
@@ -96,10 +134,15 @@ impl RaftGroups {
             return Err(ReplicationError::OtherCluster(membership.cluster.clone()));
         }
         node.suggest_address(heartbeat.node, &heartbeat.address);
+        node.check_own_mark(heartbeat.node, heartbeat.seen_mark);
         let follow = |lead: &LedGroup| {
             Ok(self.by_number(lead.raft_group)?.answer_leadership(heartbeat.node, lead).into())
         };
         let is_newer = membership.version > heartbeat.membership_version;
+        let good_link =
+            |peer: Arc<Peer>| Some((peer.id, peer.good_round_trip()?.as_micros() as u64));
+        let latencies = Some(node.slowness.lock().latencies());
+        let slow_cause = node.slowness.lock().cause().into();
         Ok(HeartbeatResponse {
             followers: heartbeat
                 .leaderships
@@ -107,9 +150,18 @@ impl RaftGroups {
                 .map(follow)
                 .collect::<Result<Vec<i32>, ReplicationError>>()?,
             membership: if is_newer { membership.encode() } else { Bytes::new() },
-            now_ms: node.clock.now_ms(),
+            now_ms: node.clock.own_ms(),
             is_low_on_space: node.is_low_on_space(node.id),
             is_stopping: node.is_stopping(),
+            cluster_ms: node.clock.is_set().then(|| node.clock.now_ms()),
+            deletion_ms: node.deletion_clock.trusted_ms(),
+            latencies,
+            slow_cause,
+            is_cut_off: !node.reaches_half_of_cores(),
+            good_links: node.peers().into_iter().filter_map(good_link).collect(),
+            mark: node.progress.mark(),
+            seen_mark: node.progress.seen_of(heartbeat.node),
+            is_reverted: node.progress.is_reverted(),
         })
     }
 }

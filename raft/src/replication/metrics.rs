@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
+use tributary_proto::link::SlowCause;
 use tributary_runtime::{Metric, metric_specs, metrics};
 
 use crate::node::raft_node::RaftNode;
@@ -35,6 +36,15 @@ struct Requests {
 metric_specs! {
     /// 1 if this core can reach the other core, and 0 otherwise.
     Gauge "tributary_core_up" ["core"] => CORE_UP;
+    /// 1 if the other core runs, but the link to it is broken or loses many packets. Requests then
+    /// go through a third core, if one can relay them.
+    Gauge "tributary_core_link_faulty" ["core"] => LINK_FAULTY;
+    /// 1 if the core is much slower than the others, and has given up its leaderships and edges. The
+    /// cause is `cpu`, `disk` or `network`. Each core reports this for all that it can reach.
+    Gauge "tributary_core_slow" ["core", "cause"] => SLOW;
+    /// 1 if the core's data folder has gone back in time, until its replicas are copied again, and
+    /// for at least a minute.
+    Gauge "tributary_core_reverted" ["core"] => REVERTED;
     /// Shards for which this core has not known a leader with a quorum for 5 seconds.
     Gauge "tributary_raft_shards_without_leader" => WITHOUT_LEADER;
     /// Shards that this core leads, and that have a replica that is down or lagging.
@@ -89,6 +99,19 @@ impl ReplicationMetrics {
             BYTES_TO_COPY.of(&[], bytes_to_copy as f64),
         ]);
         metrics.extend(others.map(|(id, core)| CORE_UP.of(&[&core.name], node.is_up(id).into())));
+        for (id, core) in membership.staying() {
+            let name = core.name.as_str();
+            metrics.extend(
+                node.peer(id).map(|peer| LINK_FAULTY.of(&[name], peer.has_faulty_link().into())),
+            );
+            let Some(condition) = node.condition_of(id) else { continue };
+            let was_reverted = id == node.id && node.progress.was_reverted_lately();
+            metrics.push(REVERTED.of(&[name], (condition.is_reverted || was_reverted).into()));
+            for cause in [SlowCause::Cpu, SlowCause::Disk, SlowCause::Network] {
+                metrics
+                    .push(SLOW.of(&[name, cause.label()], (condition.slow_cause == cause).into()));
+            }
+        }
         for (kind, Requests { count, bulk_bytes }) in requests {
             metrics.push(REQUESTS.of(&[kind], count as f64));
             metrics.extend((bulk_bytes > 0).then(|| REQUEST_BYTES.of(&[kind], bulk_bytes as f64)));

@@ -100,7 +100,11 @@ impl RaftGroup {
         }
     }
 
+    /// A stale replica counts as stopped at once, before its runner has stopped it.
     pub(crate) fn running(&self) -> Option<Arc<Instance>> {
+        if self.node.is_stale(self.id) {
+            return None;
+        }
         match &*self.stage.borrow() {
             Stage::Running(instance) => Some(instance.clone()),
             Stage::Closed | Stage::Starting | Stage::Copying => None,

@@ -53,7 +53,7 @@ impl RaftGroups {
         let step = Situation {
             leader: self.node.id,
             members: leadership.members.membership(),
-            wanted_voters: &topology.voters[&group.id],
+            wanted_voters: &self.node.preferred_leaders(group.id),
             wanted_holders: &topology.holders(group.id),
             has_replica: &|core| group.follower(core) >= FollowerState::OtherVote,
             is_healthy: &|core| group.is_healthy(core),

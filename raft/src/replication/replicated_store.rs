@@ -10,7 +10,7 @@ use tracing::warn;
 use tributary_disk::Disk;
 use tributary_metadata::{ClusterMetadata, Content, Membership, Placement};
 use tributary_proto::ShardId;
-use tributary_runtime::{Clock, Shutdown, TaskGroup};
+use tributary_runtime::{Clock, ClusterClock, Shutdown, TaskGroup};
 use tributary_store::{Options, ReplicaState, Store, StoreHandle};
 use tributary_wal::streams::{StreamError, StreamsHandle};
 
@@ -29,6 +29,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub struct ReplicatedStore {
     store: Store,
+    handle: StoreHandle,
     groups: Arc<RaftGroups>,
     replicas: Vec<LocalReplica>,
     log: StreamsHandle,
@@ -76,6 +77,8 @@ impl ReplicatedStore {
             let shards = groups.replicas.get_or_init(|| shards.into_iter().map(Arc::new).collect());
             let mut replicas: Vec<_> = shards.iter().cloned().map(LocalReplica::Shard).collect();
             if let Some(file) = &node.file {
+                node.progress.load(&*file.disk).await?;
+                node.deletion_clock.load(&*file.disk).await?;
                 let metadata = Content::Metadata(Box::new(first_state.clone().unwrap_or_default()));
                 let rule_states = restored.map(|restored| restored.rule_states).unwrap_or_default();
                 for first in [metadata, Content::RuleStates(rule_states)] {
@@ -89,7 +92,15 @@ impl ReplicatedStore {
                     replicas.push(LocalReplica::Meta(Arc::new(meta.await?)));
                 }
             }
-            Ok((ReplicatedStore { store, groups, replicas, log, first_state }, handle))
+            let replicated = ReplicatedStore {
+                store,
+                handle: handle.clone(),
+                groups,
+                replicas,
+                log,
+                first_state,
+            };
+            Ok((replicated, handle))
         })
     }
 
@@ -104,7 +115,14 @@ impl ReplicatedStore {
         Self::open(
             Arc::new(disk.clone()),
             options,
-            RaftNode::new(1, core, membership, None, None, Arc::new(UnusedClock)),
+            RaftNode::new(
+                1,
+                core,
+                membership,
+                None,
+                None,
+                ClusterClock::new(Arc::new(UnusedClock)),
+            ),
         )
         .await
     }
@@ -121,7 +139,7 @@ impl ReplicatedStore {
     /// Runs until a shutdown is requested. Returns when other cores lead, and all data is written.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let ReplicatedStore { store, groups, replicas, first_state, .. } = self;
+            let ReplicatedStore { store, handle, groups, replicas, first_state, .. } = self;
             let mut tasks = TaskGroup::default();
             tasks.spawn("the owner of the shards", |stop| store.run(stop));
             let replicate = Box::pin(async {
@@ -140,6 +158,7 @@ impl ReplicatedStore {
                 tokio::select! {
                     () = groups.node.follow_memberships() => {}
                     () = groups.send_heartbeats() => {}
+                    () = Box::pin(groups.check_self(&handle)) => {}
                     () = replicate => {}
                 }
                 Ok(())

@@ -6,7 +6,7 @@
 //!    ▲                                             ▲            ▲           │
 //!    │                                             │            └───────────┤ openraft has ended
 //!    │                                             └────────────────────────┤ the leader has purged what it lacks
-//!    └──────────────────────────────────────────────────────────────────────┘ it is damaged, or no member any more
+//!    └──────────────────────────────────────────────────────────────────────┘ it is damaged, stale, or no member any more
 //! ```
 //!
 //! While a shard is being rebuilt, its replicas are closed on all cores: see `parked_replica`.
@@ -54,6 +54,8 @@ const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a log is purged between checkpoints, since a member may have caught up, or the disk
 /// may have become tight.
 const PURGE_EVERY: Duration = Duration::from_secs(60);
+/// How often a stale replica looks whether any core can give it a copy.
+const STALE_CHECK_EVERY: Duration = Duration::from_millis(200);
 
 pub(super) struct Runner {
     pub(super) replica: LocalReplica,
@@ -90,7 +92,8 @@ impl Runner {
                 info!("{id} was rebuilt on another core, and its old replica is deleted here");
                 self.replica.discard().await;
             }
-            let opened = self.replica.state();
+            let is_stale = self.is_stale();
+            let opened = self.replica.state().filter(|_| !is_stale);
             let (job, log) = match opened {
                 None => (self.stay_closed(copy_at, timeline).await, None),
                 Some(opened) => match self.start(opened).await {
@@ -113,9 +116,15 @@ impl Runner {
                     }
                 },
             };
+            let was_closed = log.is_none();
             match job {
                 Some(Job::Copy { .. }) => match self.copy(log).await {
-                    Ok(()) => copy_backoff.reset(),
+                    Ok(()) => {
+                        copy_backoff.reset();
+                        if was_closed && !self.shutdown.is_requested() {
+                            self.groups.node.progress.clear_stale(id);
+                        }
+                    }
                     Err(reason) => {
                         warn!(%reason, "{id} cannot be copied from its leader; will retry");
                         copy_at = Instant::now() + copy_backoff.next_delay();
@@ -147,6 +156,26 @@ impl Runner {
         self.shutdown.requested().await;
     }
 
+    /// Whether the replica has gone back in time, and has to wait for a copy.
+    fn is_stale(&self) -> bool {
+        let node = &self.groups.node;
+        let id = self.replica.id();
+        if node.progress.stale_in(id).is_none() {
+            return false;
+        }
+        let is_absent = matches!(&self.replica, LocalReplica::Shard(shard) if shard.is_absent());
+        if node.is_stale(id) && !is_absent {
+            if node.has_unreverted_quorum(id) {
+                return true;
+            }
+            warn!(
+                "most replicas of {id} have gone back in time, so it goes on with what they have"
+            );
+        }
+        node.progress.clear_stale(id);
+        false
+    }
+
     /// Leaves the replica alone until the shard is rebuilt, here or on another core, or this core
     /// stops.
     async fn await_rebuild(&self) {
@@ -170,11 +199,24 @@ impl Runner {
     /// Waits until the replica is open, there is a job, a rebuild begins, or the core stops.
     async fn stay_closed(&self, copy_at: Instant, timeline: Timeline) -> Option<Job<'_>> {
         self.enter(Stage::Closed);
-        let mut state = self.replica.subscribe();
+        let is_usable = async {
+            let mut state = self.replica.subscribe();
+            loop {
+                let is_stale = self.is_stale();
+                if state.borrow_and_update().is_some() && !is_stale {
+                    return;
+                }
+                tokio::select! {
+                    changed = state.changed() => if changed.is_err() { return },
+                    () = sleep(STALE_CHECK_EVERY), if is_stale => {}
+                    () = self.groups.node.await_stale(self.replica.id()), if !is_stale => {}
+                }
+            }
+        };
         tokio::select! {
             () = self.shutdown.requested() => None,
             () = self.await_other_timeline(timeline) => None,
-            _ = state.wait_for(Option::is_some) => None,
+            () = is_usable => None,
             job = self.await_job(copy_at) => Some(job),
         }
     }
@@ -221,6 +263,7 @@ impl Runner {
             biased;
             () = self.shutdown.requested() => None,
             () = self.await_other_timeline(timeline) => None,
+            () = self.groups.node.await_stale(self.replica.id()) => None,
             () = instance.await_failure() => None,
             () = self.follow_changes(instance, opened) => None,
             () = serve => None,
@@ -334,7 +377,11 @@ impl Runner {
     async fn await_job(&self, copy_at: Instant) -> Job<'_> {
         let node = &self.groups.node;
         let mut orders = self.group().order.subscribe();
-        let needs_copy = |order| matches!(order, Some(Order::Copy { entries }) if self.replica.state().is_none_or(|state| state.applied.entries < entries));
+        let needs_copy = |order| {
+            let Some(Order::Copy { entries }) = order else { return false };
+            node.is_stale(self.replica.id())
+                || self.replica.state().is_none_or(|state| state.applied.entries < entries)
+        };
         loop {
             orders.changed().await.expect("the sender is in `self`");
             let order = *orders.borrow();

@@ -250,6 +250,7 @@ impl CoreSetup {
         options.backup.every = std::time::Duration::from_secs(plan.backup_every_s);
         options.store.head_bytes = usize::from(plan.shards) * plan.head_bytes;
         options.store.log.segment_bytes = plan.log_segment_bytes;
+        options.rules.builtin_alerts = plan.builtin_alerts.map(|text| (Tenant::system(), text));
         if plan.has(Fault::Rules) {
             options.rules.builtin_alerts = Some((Tenant::system(), invariants::RULES));
             options.rules.remote_write = vec![self.surroundings.observed.remote_store.target()];

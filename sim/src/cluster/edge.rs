@@ -142,9 +142,10 @@ impl EdgeSetup {
         let boot = fresh.boot;
         let began_ms = clock::now_ms();
         let region = self.region.into();
-        let shards = RemoteShards::load(link.clone(), region, files.clone(), access.clone());
-        let shards = Arc::new(shards.await?);
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
+        let shards =
+            RemoteShards::load(link.clone(), region, files.clone(), access.clone(), clock.clone());
+        let shards = Arc::new(shards.await?);
         let (edge, handle) =
             Edge::open(options.clone(), fresh, files.clone(), clock.clone(), shards.clone())
                 .await?;

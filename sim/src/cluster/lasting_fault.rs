@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use madsim::runtime::Handle;
 use tokio::time::sleep;
+use tributary_disk::memory::MemoryDisk;
 use tributary_runtime::DAY_MS;
 
 use super::core::CoreNode;
@@ -106,6 +107,24 @@ impl LastingFault {
     }
 }
 
+/// The disk of a core at an earlier time.
+pub(crate) struct DiskSnapshot {
+    /// The id of the core.
+    pub(crate) core: u64,
+    disk: MemoryDisk,
+}
+
+impl CoreNode {
+    /// Copies the disk of a running core as a power loss leaves it, and starts the core again.
+    pub(crate) fn take_snapshot(&self) -> DiskSnapshot {
+        let snapshot = DiskSnapshot { core: self.handle().cluster.id(), disk: MemoryDisk::new() };
+        self.machine.lose_power();
+        snapshot.disk.copy_from(&self.machine.disk.memory);
+        self.machine.come_up();
+        snapshot
+    }
+}
+
 impl Cores {
     /// Ends all lasting faults of a core.
     pub(crate) fn repair(&self, CoreNode { machine, setup }: &CoreNode) {
@@ -114,6 +133,16 @@ impl Cores {
         *machine.disk.slowness_ms.lock() = 0;
         Handle::current().resume(machine.node);
         setup.clock.step_to(0);
+    }
+
+    /// Starts a core from an earlier state of its disk.
+    pub(crate) fn revert(&self, core: &CoreNode, snapshot: &DiskSnapshot) {
+        let machine = &core.machine;
+        self.surroundings.trace.fault(format_args!("{} is reverted to a snapshot", machine.name));
+        self.surroundings.observed.raft.forget(snapshot.core);
+        machine.lose_power();
+        machine.disk.memory.copy_from(&snapshot.disk);
+        machine.come_up();
     }
 
     /// The core that evaluates the rules, if one is known.

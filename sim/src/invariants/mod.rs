@@ -42,7 +42,7 @@ pub(crate) use shards::heals::{Healed, heals};
 pub(crate) use shards::metric_rates_are_exact::metric_rates_are_exact;
 pub(crate) use shards::promql_agrees::promql_agrees;
 pub(crate) use shards::rates_are_exact::{ExpectedRates, rates_are_exact};
-pub(crate) use shards::replicas_are_alike::replicas_are_alike;
+pub(crate) use shards::replicas_are_alike::{no_divergence_is_reported, replicas_are_alike};
 pub(crate) use shards::stays_readable::stays_readable;
 pub(crate) use stays_live::stays_live;
 

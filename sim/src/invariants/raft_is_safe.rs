@@ -154,6 +154,11 @@ impl RaftHistory {
         self.0.lock().values_mut().for_each(|group| _ = group.promises.remove(&core));
     }
 
+    /// Forgets the whole history, since all cores have gone back in time.
+    pub(crate) fn forget_all(&self) {
+        self.0.lock().clear();
+    }
+
     /// Requests that change nothing, and whose responses show the vote and the last entry of a
     /// member.
     pub(crate) fn probes(&self) -> Vec<RequestKind> {

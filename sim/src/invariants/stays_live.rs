@@ -63,7 +63,7 @@ pub(crate) async fn stays_live(
             Ok(())
         };
         let verdict = tokio::select! {
-            _ = injected => unreachable!("the faults last"),
+            _ = injected, if !faults.is_empty() => unreachable!("the faults last"),
             verdict = checks => verdict,
         };
         probe.is_over.set(true);

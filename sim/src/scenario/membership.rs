@@ -93,6 +93,15 @@ pub(super) async fn lose(world: &World) {
     machine.come_up();
 }
 
+/// Starts a core from the state that its disk had half a minute ago.
+pub(super) async fn roll_back(world: &World, core: &CoreNode) {
+    let snapshot = core.take_snapshot();
+    world.cores.settle().await;
+    sleep(Duration::from_secs(30)).await;
+    world.registry_versions.borrow_mut().remove(&snapshot.core);
+    world.cores.revert(core, &snapshot);
+}
+
 /// Waits until the others replace a core. If they are not set to do that by themselves, an operator
 /// removes it.
 async fn replace(world: &World, core: &CoreNode) {

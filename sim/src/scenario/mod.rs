@@ -40,6 +40,7 @@ pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
     let storm_and_heal = Box::pin(async {
         storm(&world).await?;
         world.heal().await?;
+        invariants::no_divergence_is_reported(&world.cores).await?;
         Box::pin(leave_faults_in_place(&world)).await
     });
     let verdict = tokio::select! {
@@ -79,8 +80,14 @@ async fn leave_faults_in_place(world: &World) -> Result<(), Violation> {
     }
     let evaluator = cores.evaluator().filter(|_| one_in(2));
     let sick = evaluator.unwrap_or_else(|| one_of(cores.in_use()));
-    let faults = Vec::from_iter((0..one_of([1, 1, 1, 2])).map(|_| LastingFault::random()));
-    invariants::stays_live(cores, &world.clients.edges, sick, &faults, async {}).await
+    let is_reverted = one_in(6);
+    if is_reverted {
+        Box::pin(membership::roll_back(world, sick)).await;
+    }
+    let count = one_of([1, 1, 1, 2]) - usize::from(is_reverted);
+    let faults = Vec::from_iter((0..count).map(|_| LastingFault::random()));
+    invariants::stays_live(cores, &world.clients.edges, sick, &faults, async {}).await?;
+    invariants::no_divergence_is_reported(cores).await
 }
 
 async fn repeat(world: Rc<World>, fault: Fault, intensity: u64) {

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::sleep;
-use tributary_model::{Labels, METRIC_NAME, Tenant};
-use tributary_prometheus::{Version, encode_write_request};
+use tributary_model::{Labels, METRIC_NAME};
 use tributary_query::Value;
-use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
 
 use super::steps::until;
 use crate::clock::now_ms;
@@ -110,16 +108,7 @@ async fn start_two_edges(cores: &Cores) -> [EdgeNode; 2] {
 async fn write_sample(edge: &EdgeNode, server: usize) {
     let replica = server.to_string();
     let labels = [(METRIC_NAME, "server"), ("cluster", "pair"), ("__replica__", &replica)];
-    let series = (Labels::from_pairs(labels), vec![(now_ms(), (server as f64).into())]);
-    let request = WriteRequest {
-        tenant: Tenant::default(),
-        format: WriteFormat { is_version_2: true, is_zstd: false },
-        is_import: false,
-        adds_external_labels: false,
-        body: encode_write_request(&[series], Version::Two).into(),
-        memory: Box::new(()),
-    };
-    edge.machine.call(|life| async move { life.remote_write.write(request).await.is_ok() }).await;
+    edge.write_sample(Labels::from_pairs(labels), now_ms(), server as f64).await;
 }
 
 /// The only server that has samples in the last half minute.

@@ -8,21 +8,12 @@ use tributary_disk::memory::{Fault, Operation};
 use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, ProducerMessage, ShardId};
-use tributary_runtime::DAY_MS;
 use tributary_store::{PANICKING_TENANT, View};
 use tributary_wal::streams::{MetadataKey, StreamId};
 
 use super::steps::{raft_group_of, until};
 use crate::clock::now_ms;
 use crate::cluster::{Cores, EdgeNode, Outage};
-
-pub(super) async fn one_clock_that_is_ahead_does_not_move_the_agreed_time(cores: &Cores) {
-    let [first, ..] = &cores.all;
-    first.setup.clock.step_to(400 * DAY_MS);
-    sleep(Duration::from_secs(1)).await;
-    let agreed_ms = first.handle().cluster.agreed_now_ms().expect("all cores answer");
-    assert!(agreed_ms.abs_diff(now_ms()) < 1000);
-}
 
 pub(super) async fn a_leader_that_lost_the_end_of_its_log_does_not_lead_on(cores: &Cores) {
     let [first, ..] = &cores.all;

@@ -7,10 +7,13 @@
 mod backups;
 mod ca;
 mod changes;
+mod clocks;
 mod copies;
 mod edges;
 mod faults;
+mod gray;
 mod months;
+mod rollbacks;
 mod sampling;
 mod span_names;
 mod steps;
@@ -73,7 +76,21 @@ pub static SCRIPTS: &[Script] = scripts! {
     edges::requests_that_two_edges_count_are_noticed { shards: 1, dedup_window: Duration::from_secs(600) }
     edges::one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed { shards: 1, duration: LONGEST }
     edges::remote_write_does_not_wait_for_the_edge_of_a_lost_disk { shards: 1, faults: [(Fault::Rules, 1)].into() }
-    faults::one_clock_that_is_ahead_does_not_move_the_agreed_time {}
+    clocks::alerts_go_on_when_the_evaluators_clock_is_behind { duration: LONGEST }
+    clocks::one_clock_that_is_ahead_moves_no_time_even_without_a_third_core {}
+    clocks::rules_and_watermarks_return_after_all_clocks_were_ahead { cores: 1, shards: 2, duration: LONGEST }
+    clocks::samples_are_stored_although_the_clock_of_the_edges_core_is_behind {}
+    clocks::samples_that_a_wrong_edge_has_acknowledged_are_a_recorded_loss { cores: 1, shards: 1 }
+    clocks::an_edge_whose_clock_was_ahead_is_late_once_it_is_cut_off { cores: 1, shards: 2, duration: LONGEST }
+    clocks::an_edge_that_boots_in_1970_loses_nothing { cores: 1, shards: 2 }
+    gray::a_third_core_relays_around_a_broken_link { duration: LONGEST }
+    gray::a_core_with_a_slow_disk_gives_up_its_work_and_gets_it_back { duration: LONGEST }
+    gray::an_edge_that_reaches_only_a_slow_core_is_served {}
+    gray::equally_slow_disks_move_no_leadership {}
+    gray::the_watchdog_stops_while_a_shard_is_unavailable { shards: 1, builtin_alerts: Some(gray::WATCHDOG), duration: LONGEST.saturating_mul(3) }
+    rollbacks::a_reverted_core_cannot_undo_a_change {}
+    rollbacks::cores_that_are_all_reverted_go_on {}
+    rollbacks::replicas_that_differ_are_reported {}
     faults::a_leader_that_lost_the_end_of_its_log_does_not_lead_on {}
     faults::an_isolated_leader_neither_answers_queries_nor_applies_its_entries {}
     faults::flipped_bits_cost_no_replica {}

@@ -8,14 +8,16 @@ use tokio::time::sleep;
 use tributary_core::testing::{SHARDS, batch, watermark};
 use tributary_disk::Files;
 use tributary_metadata::MetadataCommand;
-use tributary_model::Tenant;
+use tributary_model::{Labels, Tenant};
+use tributary_prometheus::{Version, encode_write_request};
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, ShardId};
 use tributary_query::{Engine, Params, QueryResult, Value};
+use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
 use tributary_store::StoreHandle;
 
 use crate::clock::now_ms;
-use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, RequestFilter};
+use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, Life, RequestFilter};
 use crate::invariants;
 use crate::traffic::plain_request;
 
@@ -123,6 +125,21 @@ impl Cores {
 impl EdgeNode {
     pub(super) async fn send_span(&self, service: &str) {
         self.send(plain_request(&[service.into()])).await;
+    }
+
+    /// Sends a sample by remote write, and returns whether the edge has acknowledged it.
+    pub(super) async fn write_sample(&self, labels: Labels, time_ms: i64, value: f64) -> bool {
+        let series = (labels, vec![(time_ms, value.into())]);
+        let request = WriteRequest {
+            tenant: Tenant::default(),
+            format: WriteFormat { is_version_2: true, is_zstd: false },
+            is_import: false,
+            adds_external_labels: false,
+            body: encode_write_request(&[series], Version::Two).into(),
+            memory: Box::new(()),
+        };
+        let write = |life: Life| async move { life.remote_write.write(request).await.is_ok() };
+        self.machine.call(write).await == Some(true)
     }
 }
 

@@ -15,9 +15,6 @@ use crate::objects::bucket::Bucket;
 use crate::objects::retention::Retention;
 use crate::options::Options;
 
-/// How far a core's clock may be ahead of the others before it is not believed, in milliseconds.
-const MAX_LEAD_MS: i64 = 60_000;
-
 pub(crate) struct Uploader {
     pub(crate) cluster: Cluster,
     pub(crate) bucket: Bucket,
@@ -65,11 +62,10 @@ impl Uploader {
         self.record(id, BackupChange::BeginBackup { now_ms: self.now_ms() }).await
     }
 
-    /// The time for the names of objects. One core whose clock is far ahead must not put its
-    /// objects after later ones.
+    /// The time for the names of objects. Later objects can never have an earlier one, so it must
+    /// not follow a wrong clock far ahead.
     pub(crate) fn now_ms(&self) -> i64 {
-        let own_ms = self.cluster.now_ms();
-        self.cluster.agreed_now_ms().map_or(own_ms, |agreed_ms| own_ms.min(agreed_ms + MAX_LEAD_MS))
+        self.cluster.steady_now_ms()
     }
 
     /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so
@@ -83,9 +79,9 @@ impl Uploader {
         Ok(Box::pin(self.cluster.change(MetadataCommand::ChangeBackup { id, change })).await?)
     }
 
-    /// Returns `None` unless most cores respond. So one clock that is ahead lets no backup expire.
+    /// Returns `None` while the clocks of the cores do not agree.
     pub(crate) fn retention(&self) -> Option<Retention> {
-        Some(Retention::new(&self.options, self.cluster.agreed_now_ms()?))
+        Some(Retention::new(&self.options, self.cluster.deletion_ms()?))
     }
 
     pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {

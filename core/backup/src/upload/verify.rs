@@ -30,7 +30,8 @@ const MAX_PROBLEMS: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct Upkeep {
-    pruned_on_day: i64,
+    /// The day up to which the log has expired, as of the last pruning.
+    pruned_to_day: Option<i64>,
     checked_ms: i64,
     selector: Selector,
 }
@@ -39,7 +40,7 @@ impl Upkeep {
     /// Runs one round of upkeep, and returns the delay until the next one.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         let cluster = &uploader.cluster;
-        let now_ms = uploader.cluster.now_ms();
+        let now_ms = uploader.now_ms();
         let state = cluster.metadata();
         let backup = &state.backup;
         if !cluster.leads_metadata() || backup.id == 0 {
@@ -47,10 +48,10 @@ impl Upkeep {
             return Ok(LOOK_EVERY);
         }
         if let Some(retention) = uploader.retention()
-            && self.pruned_on_day != day_of(now_ms)
+            && self.pruned_to_day != Some(day_of(retention.point_in_time_ms))
         {
             uploader.connect().await?;
-            self.pruned_on_day = day_of(now_ms);
+            self.pruned_to_day = Some(day_of(retention.point_in_time_ms));
             // A bucket that forbids deletes still takes backups.
             if let Err(error) = prune(uploader, retention).await {
                 warn!(%error, "the expired log cannot be deleted from the backup; will retry tomorrow");
@@ -148,7 +149,7 @@ impl Verifier<'_> {
             request_tables(self.uploader, self.id).await?;
         }
         let finished = Verification {
-            ended_ms: cluster.now_ms(),
+            ended_ms: cluster.steady_now_ms(),
             read_bytes: self.progress.total_bytes,
             ..self.progress
         };

@@ -29,6 +29,7 @@ use tributary_wal::message::{
 };
 
 use super::duplicates::DuplicateFinder;
+use super::redirects::Redirects;
 use super::relay::RelayService;
 use crate::ha_pairs::HaPairs;
 use crate::status::{EdgeReport, EdgeReports};
@@ -67,6 +68,7 @@ impl From<EdgeRejection> for ResponseKind {
 pub(crate) struct EdgeService<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) reports: &'a EdgeReports,
+    pub(crate) redirects: &'a Redirects,
     pub(crate) relay: &'a RelayService,
     pub(crate) duplicates: &'a DuplicateFinder,
     pub(crate) learner: &'a TemplateLearner,
@@ -86,7 +88,9 @@ impl EdgeService<'_> {
             is_signing_off,
             is_signing_on,
             sampled_requests,
+            now_ms,
         } = hello;
+        let clock_offset_ms = now_ms.map(|now_ms| now_ms.saturating_sub(self.cluster.now_ms()));
         self.check_serving()?;
         self.check_quorum()?;
         self.check_registered(EdgeRejection::Unavailable)?;
@@ -104,8 +108,14 @@ impl EdgeService<'_> {
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
         self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
         self.duplicates.add(self.peer.name.to_string(), sampled_requests);
-        let report =
-            EdgeReport { waiting_messages, waiting_bytes, registry_version, tenants, at_ms: 0 };
+        let report = EdgeReport {
+            waiting_messages,
+            waiting_bytes,
+            registry_version,
+            tenants,
+            clock_offset_ms,
+            at_ms: 0,
+        };
         if self.reports.add(id, report) {
             info!(peer = %self.peer.name, region, "an edge has connected");
         }
@@ -113,6 +123,7 @@ impl EdgeService<'_> {
             cluster: self.cluster_id().to_vec().into(),
             shards: membership.shards.into(),
             level: levels.edge_level_in(membership.level),
+            clock_offset_ms: clock_offset_ms.unwrap_or(0),
         }))
     }
 
@@ -346,6 +357,10 @@ impl EdgeService<'_> {
             "this core is leaving the cluster"
         } else if cluster.applied_entries(RaftGroupId::METADATA).is_none() {
             "this core has no copy of the cluster metadata yet"
+        } else if cluster.should_shed_work()
+            && self.redirects.is_redirected(&self.peer.name, Instant::now())
+        {
+            "this core is much slower than the others"
         } else {
             return Ok(());
         };

@@ -2,26 +2,30 @@
 //! unites the reports.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use prost::Message;
 use thiserror::Error;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tributary_admin_proto::{
-    BackupStatus, CorePhase, CoreStatus, EdgeStatus, LogEntryId, LossStatus, ReplicaStatus,
-    ShardStatus, StatusResponse,
+    BackupStatus, CorePhase, CoreStatus, EdgeStatus, FaultyLink, LogEntryId, LossStatus,
+    ReplicaStatus, ShardStatus, StatusResponse,
 };
 use tributary_link::pki::PeerName;
 use tributary_metadata::{DataLoss, Departure, RaftGroupId, id_text, newest_level};
 use tributary_proto::ShardId;
 use tributary_proto::link::Status;
 use tributary_raft::{Cluster, ReplicationError};
+use tributary_rules::{Rules, RulesHealth};
 use tributary_store::{EntryId, ShardFailure};
 
 use super::backup::{backup_status, backup_warnings};
+use super::divergence::Divergence;
 use super::edge_reports::EdgeReports;
+use super::gray_failures::gray_failure_warnings;
 use super::readiness::{is_heard, reason_not_ready};
 use super::warnings::warnings;
 use crate::disk::DiskMonitor;
@@ -29,6 +33,9 @@ use crate::disk::DiskMonitor;
 /// The timeout for another core's status report. A core that has been silent for this long is not
 /// asked.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval between two comparisons of the replicas. It is no multiple of a window, so that it
+/// does not always meet the moment in which edges flush.
+const COMPARE_EVERY: Duration = Duration::from_secs(61);
 
 /// The report of each core, or the reason why there is none.
 type Reports = BTreeMap<u64, Result<StatusResponse, ReportError>>;
@@ -54,7 +61,9 @@ pub struct ClusterStatus {
     cluster: Cluster,
     reports: Arc<EdgeReports>,
     disk: Arc<DiskMonitor>,
+    rules: Arc<Rules>,
     backup_problem: BackupProblem,
+    divergence: Arc<Divergence>,
 }
 
 impl ClusterStatus {
@@ -62,9 +71,24 @@ impl ClusterStatus {
         cluster: Cluster,
         reports: Arc<EdgeReports>,
         disk: Arc<DiskMonitor>,
+        rules: Arc<Rules>,
         backup_problem: BackupProblem,
     ) -> Self {
-        ClusterStatus { cluster, reports, disk, backup_problem }
+        ClusterStatus { cluster, reports, disk, rules, backup_problem, divergence: Arc::default() }
+    }
+
+    /// Compares the replicas from time to time, even if nobody asks for the status.
+    pub(crate) async fn keep_comparing(&self) -> Infallible {
+        loop {
+            sleep(COMPARE_EVERY).await;
+            if !self.cluster.is_alone() {
+                self.get().await;
+            }
+        }
+    }
+
+    pub(super) fn diverged_raft_groups(&self) -> usize {
+        self.divergence.count()
     }
 
     /// Returns `None` if no core has a backup URL.
@@ -103,15 +127,25 @@ impl ClusterStatus {
             shards.push(ShardStatus {
                 bytes,
                 complete_to_ms,
-                ..self.own_replica(view.shard().into(), view.entries(), None)
+                ..self.own_replica(
+                    view.shard().into(),
+                    view.entries(),
+                    Some(view.state_digest()),
+                    None,
+                )
             });
         }
         shards.extend(
-            failures.iter().map(|failure| self.own_replica(failure.shard.into(), 0, Some(failure))),
+            failures
+                .iter()
+                .map(|failure| self.own_replica(failure.shard.into(), 0, None, Some(failure))),
         );
         for group in RaftGroupId::ON_ALL_CORES {
-            let entries = self.cluster.applied_entries(group);
-            shards.extend(entries.map(|entries| self.own_replica(group, entries, None)));
+            let is_compared = group == RaftGroupId::METADATA && !self.cluster.is_alone();
+            let (entries, digest) =
+                is_compared.then(|| self.cluster.metadata_digest()).flatten().unzip();
+            let entries = entries.or_else(|| self.cluster.applied_entries(group));
+            shards.extend(entries.map(|entries| self.own_replica(group, entries, digest, None)));
         }
         let others = self.cluster.other_cores().into_iter();
         let round_trips_us = others
@@ -123,9 +157,17 @@ impl ClusterStatus {
         let name = membership.name(self.cluster.id());
         let blocked =
             (0..membership.shards).filter(|shard| self.cluster.is_blocked(ShardId(*shard)));
+        let faulty_links = self.cluster.faulty_links().into_iter().map(|(to, relay)| FaultyLink {
+            to: id_text(to),
+            relay: relay.map(id_text).unwrap_or_default(),
+        });
+        let RulesHealth { lag_ms: rules_lag_ms, notification_problems } = self.rules.health();
         StatusResponse {
             shards,
             cores: vec![CoreStatus {
+                faulty_links: faulty_links.collect(),
+                rules_lag_ms,
+                notification_problems,
                 round_trips_us,
                 registry_version: self.cluster.access().tenant_registry().version,
                 backup_problem: (self.backup_problem)().unwrap_or_default(),
@@ -153,7 +195,10 @@ impl ClusterStatus {
             self.cluster.topology().voters.keys().copied(),
             reports.values().flatten().flat_map(|report| &report.shards),
         );
-        shards.iter_mut().for_each(|shard| self.compare_with_ring(shard, &reports));
+        for shard in &mut shards {
+            self.compare_with_ring(shard, &reports);
+            self.divergence.check(shard);
+        }
         let metadata_group = shards.pop();
         let rule_states = shards.pop();
         let mut edges: Vec<_> =
@@ -169,6 +214,7 @@ impl ClusterStatus {
             let node = id_text(*id);
             let placements = meta.placements.iter().filter(|(id, _)| id.is_shard());
             let reported = reports[id].as_ref().ok().and_then(|report| report.cores.first());
+            let condition = self.cluster.condition_of(*id);
             CoreStatus {
                 address: member.address.clone(),
                 name: member.name.clone(),
@@ -182,18 +228,13 @@ impl ClusterStatus {
                 problem: reports[id].as_ref().err().map(ToString::to_string).unwrap_or_default(),
                 is_up: reports[id].is_ok(),
                 phase: phase(membership.departures.get(id)).into(),
-                round_trips_us: reported
-                    .map(|core| core.round_trips_us.clone())
-                    .unwrap_or_default(),
-                registry_version: reported.map_or(0, |core| core.registry_version),
-                backup_problem: reported
-                    .map(|core| core.backup_problem.clone())
-                    .unwrap_or_default(),
-                disk: reported.and_then(|core| core.disk),
-                blocked_shards: reported
-                    .map(|core| core.blocked_shards.clone())
-                    .unwrap_or_default(),
+                clock_offset_ms: condition.map(|core| core.clock_offset_ms),
+                disk_latency_us: condition.and_then(|core| Some(core.latencies?.disk_us)),
+                slow_cause: condition.map_or("", |core| core.slow_cause.label()).into(),
+                is_reverted: condition.is_some_and(|core| core.is_reverted),
                 node,
+                // The other fields are what the core knows first-hand.
+                ..reported.cloned().unwrap_or_default()
             }
         });
         let mut cores: Vec<_> = cores.collect();
@@ -220,6 +261,8 @@ impl ClusterStatus {
             edges,
         };
         status.warnings = warnings(&self.cluster, &status);
+        let diverged = self.divergence.cores();
+        status.warnings.extend(gray_failure_warnings(&self.cluster, &status, &diverged));
         status.warnings.extend(backup_warnings(&meta, self.cluster.now_ms(), &status.cores));
         status
     }
@@ -298,6 +341,7 @@ impl ClusterStatus {
         &self,
         group: RaftGroupId,
         entries: u64,
+        digest: Option<u64>,
         failure: Option<&ShardFailure>,
     ) -> ShardStatus {
         let stopped_at = failure.and_then(|failure| failure.stopped_at);
@@ -318,6 +362,7 @@ impl ClusterStatus {
                 stopped_at,
                 log_term: log_end.leader.term,
                 log_entries: log_end.entries,
+                digest,
             }],
             failure,
             ..ShardStatus::default()

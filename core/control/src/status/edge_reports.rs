@@ -16,6 +16,8 @@ pub(crate) struct EdgeReport {
     pub(crate) waiting_bytes: u64,
     pub(crate) registry_version: u64,
     pub(crate) tenants: BTreeMap<String, TenantUse>,
+    /// How far the edge's clock is ahead of the cluster time. Release 0.1.0 does not say.
+    pub(crate) clock_offset_ms: Option<i64>,
     /// When it arrived.
     pub(crate) at_ms: i64,
 }
@@ -43,6 +45,7 @@ impl EdgeReports {
             waiting_messages: report.waiting_messages,
             waiting_bytes: report.waiting_bytes,
             registry_version: report.registry_version,
+            clock_offset_ms: report.clock_offset_ms,
             is_connected: self.is_recent(report),
             ..EdgeStatus::default()
         };
@@ -59,7 +62,7 @@ impl EdgeReports {
     }
 
     fn is_recent(&self, report: &EdgeReport) -> bool {
-        self.cluster.now_ms() - report.at_ms <= Self::UNREACHABLE_AFTER_MS
+        (self.cluster.now_ms() - report.at_ms).abs() <= Self::UNREACHABLE_AFTER_MS
     }
 
     /// Returns whether the edge was unreachable before.

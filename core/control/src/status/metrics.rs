@@ -7,8 +7,13 @@ use tributary_proto::EdgeId;
 use tributary_raft::Cluster;
 use tributary_runtime::{Metric, metric_specs};
 
+use super::cluster_status::ClusterStatus;
+use super::edge_reports::EdgeReports;
+
 pub(crate) struct NodeMetrics<'a> {
     pub(crate) cluster: &'a Cluster,
+    pub(crate) status: &'a ClusterStatus,
+    pub(crate) reports: &'a EdgeReports,
 }
 
 metric_specs! {
@@ -17,6 +22,14 @@ metric_specs! {
     Gauge "tributary_cluster_edge_lag_seconds" ["edge", "region"] => EDGE_LAG;
     /// How far the other core's clock is ahead of this core's, in whole seconds.
     Gauge "tributary_core_clock_offset_seconds" ["core"] => CLOCK_OFFSET;
+    /// How far the clock of an edge that reports to this core is ahead of the cluster time, in whole
+    /// seconds.
+    Gauge "tributary_cluster_edge_clock_offset_seconds" ["edge"] => EDGE_CLOCK_OFFSET;
+    /// How far the time by which data expires is behind the cluster time. It is absent while the
+    /// clocks of the cores do not agree.
+    Gauge "tributary_cluster_deletion_lag_seconds" => DELETION_LAG;
+    /// Raft groups whose replicas differ although they have applied the same entries.
+    Gauge "tributary_cluster_diverged_raft_groups" => DIVERGED;
     /// 1 if the node holds the [upgrade lock](../guides/upgrade.md#upgrade-with-installsh). Every
     /// core reports it for all nodes that were installed with `install.sh`.
     Gauge "tributary_upgrade_lock_held" ["node"] => HAS_LOCK;
@@ -31,48 +44,41 @@ impl NodeMetrics<'_> {
     /// The metrics about edges, the clocks of other cores, the rollout and losses.
     pub(crate) fn collect(&self) -> Vec<Metric> {
         let now_ms = self.cluster.now_ms();
-        let mut metrics = self.edge_lags(now_ms);
-        metrics.extend(self.clock_offsets(now_ms));
+        let lags = edge_lags_ms(self.cluster).into_iter();
+        let mut metrics = Vec::from_iter(
+            lags.map(|((name, region), ms)| EDGE_LAG.of(&[&name, &region], ms as f64 / 1000.0)),
+        );
+        metrics.extend(self.clock_offsets());
+        metrics.extend(self.edge_clock_offsets());
+        let deletion_lag_s = self.cluster.deletion_ms().map(|time_ms| (now_ms - time_ms) / 1000);
+        metrics.extend(deletion_lag_s.map(|lag_s| DELETION_LAG.of(&[], lag_s as f64)));
+        metrics.push(DIVERGED.of(&[], self.status.diverged_raft_groups() as f64));
         metrics.extend(self.installations(now_ms));
         metrics
             .push(LOSSES.of(&[], self.cluster.metadata().losses.unacknowledged().count() as f64));
         metrics
     }
 
-    /// An edge with several ids lags as much as the slowest of them, since queries wait for each.
-    fn edge_lags(&self, now_ms: i64) -> Vec<Metric> {
-        let mut by_id = BTreeMap::<EdgeId, i64>::new();
-        for view in self.cluster.store().views() {
-            let completeness = view.completeness();
-            for (producer, watermark_ms) in completeness.live.iter() {
-                if *watermark_ms > i64::MIN {
-                    let lowest_ms = by_id.entry(producer.edge).or_insert(i64::MAX);
-                    *lowest_ms = (*lowest_ms).min(*watermark_ms);
-                }
-            }
-        }
-        let state = self.cluster.metadata();
-        let mut by_name = BTreeMap::<(String, String), i64>::new();
-        for (id, watermark_ms) in by_id {
-            if let Some(edge) = state.edges.get(&id.to_string()).filter(|edge| !edge.is_core()) {
-                let name = edge.name.short().to_owned();
-                let lowest_ms = by_name.entry((name, edge.region.clone())).or_insert(i64::MAX);
-                *lowest_ms = (*lowest_ms).min(watermark_ms);
-            }
-        }
-        let lags = by_name.into_iter().map(|((name, region), watermark_ms)| {
-            EDGE_LAG.of(&[&name, &region], now_ms.saturating_sub(watermark_ms) as f64 / 1000.0)
-        });
-        lags.collect()
-    }
-
-    fn clock_offsets(&self, now_ms: i64) -> Vec<Metric> {
-        let membership = self.cluster.membership();
-        let offsets = membership.staying().filter_map(|(id, core)| {
-            let offset_ms = self.cluster.reported_now_ms(id)?.saturating_sub(now_ms);
+    fn clock_offsets(&self) -> Vec<Metric> {
+        let cluster = self.cluster;
+        let offset_ms = |id| Some(cluster.condition_of(id)?.clock_offset_ms);
+        let membership = cluster.membership();
+        let others = membership.staying().filter(|(id, _)| *id != cluster.id());
+        let offsets = others.filter_map(|(id, core)| {
+            let offset_ms = offset_ms(id)?.saturating_sub(offset_ms(cluster.id())?);
             Some(CLOCK_OFFSET.of(&[&core.name], (offset_ms / 1000) as f64))
         });
         offsets.collect()
+    }
+
+    fn edge_clock_offsets(&self) -> Vec<Metric> {
+        let state = self.cluster.metadata();
+        let connected = self.reports.all().into_iter().filter(|edge| edge.is_connected);
+        let by_name = BTreeMap::from_iter(connected.filter_map(|edge| {
+            Some((state.edges.get(&edge.id)?.name.short(), edge.clock_offset_ms? / 1000))
+        }));
+        let metric = |(name, offset_s): (&str, i64)| EDGE_CLOCK_OFFSET.of(&[name], offset_s as f64);
+        by_name.into_iter().map(metric).collect()
     }
 
     fn installations(&self, now_ms: i64) -> Vec<Metric> {
@@ -85,4 +91,30 @@ impl NodeMetrics<'_> {
         }
         metrics
     }
+}
+
+/// The lag of each edge in this core's shards, by its name and region. An edge with several ids lags
+/// as much as the slowest of them, since queries wait for each.
+pub(super) fn edge_lags_ms(cluster: &Cluster) -> BTreeMap<(String, String), i64> {
+    let mut by_id = BTreeMap::<EdgeId, i64>::new();
+    for view in cluster.store().views() {
+        let completeness = view.completeness();
+        for (producer, watermark_ms) in completeness.live.iter() {
+            if *watermark_ms > i64::MIN {
+                let lowest_ms = by_id.entry(producer.edge).or_insert(i64::MAX);
+                *lowest_ms = (*lowest_ms).min(*watermark_ms);
+            }
+        }
+    }
+    let state = cluster.metadata();
+    let now_ms = cluster.now_ms();
+    let mut by_name = BTreeMap::new();
+    for (id, watermark_ms) in by_id {
+        if let Some(edge) = state.edges.get(&id.to_string()).filter(|edge| !edge.is_core()) {
+            let name = edge.name.short().to_owned();
+            let lag_ms = by_name.entry((name, edge.region.clone())).or_insert(i64::MIN);
+            *lag_ms = now_ms.saturating_sub(watermark_ms).max(*lag_ms);
+        }
+    }
+    by_name
 }

@@ -1,12 +1,14 @@
 //! What an operator sees of the cluster.
 //!
 //! - `cluster_status` unites the reports of all cores, and `edge_reports` keeps those of edges.
-//! - `warnings`, `backup` and `readiness` draw conclusions from them.
+//! - `warnings`, `gray_failures`, `divergence`, `backup` and `readiness` draw conclusions from them.
 //! - `metrics` reports on the other nodes.
 
 mod backup;
 mod cluster_status;
+mod divergence;
 mod edge_reports;
+mod gray_failures;
 pub(crate) mod metrics;
 mod readiness;
 mod warnings;

@@ -9,9 +9,6 @@ use tributary_raft::Cluster;
 
 use super::readiness::{best_survivor, can_be_rebuilt, can_change, group_that_needs, has_quorum};
 
-/// A clock may differ from that of the core that responds by this many milliseconds without a
-/// warning.
-const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
 /// A disk that will be full in fewer days gets a warning, and the alert `TributaryDiskFillingUp`.
 const MIN_DAYS_UNTIL_FULL: u32 = 14;
 /// With less free space, a core has lost its reserve too.
@@ -108,15 +105,6 @@ fn about_machines(cluster: &Cluster, cores: &[CoreStatus]) -> Vec<String> {
         let name = membership.name(id);
         let disk = cores.iter().find(|core| core.node == id_text(id)).and_then(|core| core.disk);
         warnings.extend(about_disk(&name, cluster.is_low_on_space(id), disk));
-        let offset_ms =
-            cluster.reported_now_ms(id).map_or(0, |now_ms| now_ms.abs_diff(cluster.now_ms()));
-        if offset_ms > MAX_CLOCK_OFFSET_MS {
-            warnings.push(format!(
-                "the clocks of {name} and {} differ by {} s: correct the wrong one",
-                membership.name(cluster.id()),
-                offset_ms / 1000
-            ));
-        }
     }
     warnings
 }

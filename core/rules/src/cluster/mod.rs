@@ -6,6 +6,7 @@ pub(crate) mod backfill;
 pub(crate) mod catalogue;
 pub(crate) mod document;
 mod encoding;
+pub(crate) mod health;
 pub(crate) mod incidents;
 pub(crate) mod remote_write_target;
 
@@ -121,6 +122,7 @@ pub struct Rules {
     pub(crate) cluster: Cluster,
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) report: Mutex<health::EvaluatorReport>,
     catalogue: Mutex<(CatalogueInputs, Arc<Catalogue>)>,
 }
 
@@ -134,7 +136,13 @@ struct CatalogueInputs {
 
 impl Rules {
     pub fn new(cluster: Cluster, options: Options, clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Rules { cluster, options, clock, catalogue: Mutex::default() })
+        Arc::new(Rules {
+            cluster,
+            options,
+            clock,
+            report: Mutex::default(),
+            catalogue: Mutex::default(),
+        })
     }
 
     /// The slow queries of this core, to which the evaluator adds its own.

@@ -84,6 +84,23 @@ impl Alert {
         vec![(alerts, 1.0), (for_state, self.active_ms.div_euclid(1000) as f64)]
     }
 
+    /// Moves the times after `now_ms` back to it. An Alertmanager refuses an alert that ends before
+    /// it starts.
+    pub(super) fn rewind(&mut self, now_ms: i64) {
+        let rewind = |time_ms: i64| time_ms.min(now_ms);
+        self.active_ms = rewind(self.active_ms);
+        self.keep_firing_since_ms = self.keep_firing_since_ms.map(rewind);
+        self.sent_ms = None;
+        self.phase = match self.phase {
+            AlertPhase::Pending => AlertPhase::Pending,
+            AlertPhase::Firing { fired_ms } => AlertPhase::Firing { fired_ms: rewind(fired_ms) },
+            AlertPhase::Resolved { fired_ms, resolved_ms } => AlertPhase::Resolved {
+                fired_ms: rewind(fired_ms),
+                resolved_ms: rewind(resolved_ms),
+            },
+        };
+    }
+
     /// Returns whether the alert still exists.
     fn advance_without_result(&mut self, rule: &Alerting, now_ms: i64, is_held: bool) -> bool {
         match self.phase {

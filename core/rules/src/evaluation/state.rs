@@ -44,6 +44,17 @@ impl Gap {
 }
 
 impl GroupState {
+    /// Takes back all times after `now_ms`, since they are from a clock that was ahead. The alerts
+    /// stay as they are, and the rule group begins again with the present.
+    pub(crate) fn rewind(&mut self, now_ms: i64) {
+        self.evaluated_ms = None;
+        self.lacks_shards_since_ms = None;
+        self.gaps.retain(|gap| gap.to_ms <= now_ms);
+        for alert in self.rules.values_mut().flat_map(|rule| &mut rule.alerts) {
+            alert.rewind(now_ms);
+        }
+    }
+
     /// `None` if the rule has not been evaluated yet.
     pub fn of(&self, rule: &Rule) -> Option<&RuleState> {
         self.rules.get(&rule.id)

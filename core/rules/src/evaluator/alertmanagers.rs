@@ -48,6 +48,8 @@ pub struct Alertmanagers {
 struct Target {
     config: AlertmanagerTarget,
     queues: Mutex<BTreeMap<SocketAddr, Arc<Queue>>>,
+    /// Why the last attempt has failed, for each address. `None` stands for the lookup of the name.
+    failures: Mutex<BTreeMap<Option<SocketAddr>, String>>,
     metrics: NotificationMetrics,
 }
 
@@ -84,6 +86,7 @@ impl Alertmanagers {
         let target = |config: &AlertmanagerTarget| Target {
             config: config.clone(),
             queues: Mutex::default(),
+            failures: Mutex::default(),
             metrics: NotificationMetrics::default(),
         };
         Arc::new(Alertmanagers {
@@ -118,6 +121,15 @@ impl Alertmanagers {
         }
     }
 
+    /// Says for each Alertmanager whose last request has failed why that is.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let problem = |target: &Target| {
+            let reason = target.failures.lock().values().next()?.clone();
+            Some(format!("alerts cannot be sent to {}: {reason}", target.config.url))
+        };
+        self.targets.iter().filter_map(problem).collect()
+    }
+
     pub(super) fn has_any_for(&self, tenant: &Tenant) -> bool {
         self.targets.iter().any(|target| target.takes(tenant))
     }
@@ -147,7 +159,6 @@ impl Target {
     async fn follow_addresses(&self) {
         let mut deliveries = FuturesUnordered::new();
         let mut running = BTreeMap::<SocketAddr, AbortHandle>::new();
-        let mut is_failing = false;
         let mut resolving = pin!(self.resolve_after(None));
         loop {
             let found = tokio::select! {
@@ -158,6 +169,7 @@ impl Target {
             if let Ok(addresses) = &found {
                 let mut queues = self.queues.lock();
                 queues.retain(|address, _| addresses.contains(address));
+                self.failures.lock().retain(|of, _| of.is_none_or(|of| addresses.contains(&of)));
                 running
                     .extract_if(.., |address, _| !addresses.contains(address))
                     .for_each(|(_, delivery)| delivery.abort());
@@ -170,7 +182,7 @@ impl Target {
                     });
                 }
             }
-            self.report(found.err().map(|error| error.to_string()), &mut is_failing, None);
+            self.report(found.err().map(|error| error.to_string()), None);
             let delay = if running.is_empty() { RESOLVE_BACKOFF } else { RESOLVE_EVERY };
             resolving.set(self.resolve_after(Some(delay)));
         }
@@ -184,7 +196,6 @@ impl Target {
     }
 
     async fn deliver(&self, address: SocketAddr, queue: Arc<Queue>) {
-        let mut is_failing = false;
         let mut backoff = Backoff::outgoing();
         loop {
             let Some((role, alerts)) = queue.peek() else {
@@ -208,12 +219,12 @@ impl Target {
                     (&self.metrics.dropped, Some(failure))
                 }
                 Outcome::Unavailable { retry_after, .. } => {
-                    self.report(Some(outcome.log_text()), &mut is_failing, Some(address));
+                    self.report(Some(outcome.log_text()), Some(address));
                     sleep(backoff.next_delay_after(*retry_after)).await;
                     continue;
                 }
             };
-            self.report(failure, &mut is_failing, Some(address));
+            self.report(failure, Some(address));
             counter.add(alerts.len() as u64);
             queue.remove(&alerts);
             backoff.reset();
@@ -221,11 +232,15 @@ impl Target {
     }
 
     /// Counts each failure, and logs the first one of a series and its end.
-    fn report(&self, failure: Option<String>, is_failing: &mut bool, address: Option<SocketAddr>) {
+    fn report(&self, failure: Option<String>, address: Option<SocketAddr>) {
         let url = &self.config.url;
-        let address = address.map(tracing::field::display);
         self.metrics.errors.add(u64::from(failure.is_some()));
-        match (std::mem::replace(is_failing, failure.is_some()), failure) {
+        let before = match failure.clone() {
+            Some(reason) => self.failures.lock().insert(address, reason),
+            None => self.failures.lock().remove(&address),
+        };
+        let address = address.map(tracing::field::display);
+        match (before.is_some(), failure) {
             (false, Some(reason)) => {
                 warn!(url, address, "alerts cannot be sent to an Alertmanager: {reason}");
             }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug_span, error, warn};
 use tributary_metadata::DocumentChanges;
+use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
 
 use super::context::{Context, POLL_INTERVAL, Position};
 use super::incidents::link_slo_alerts;
@@ -20,7 +21,7 @@ use super::notification::take_due;
 use super::readiness::{Absent, PATIENCE_MS};
 use super::role::{Deposed, RoleCheck};
 use crate::cluster::backfill::{Backfill, RuleFilter};
-use crate::cluster::catalogue::ScheduledGroup;
+use crate::cluster::catalogue::{BUILT_IN, ScheduledGroup};
 use crate::cluster::document::pack;
 use crate::cluster::{SLO_FILE, backfill_key};
 use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Querier, Results};
@@ -35,6 +36,8 @@ const RUN_TIMESTAMPS: usize = 20;
 /// How far back a rule group catches up. A backfill records what is older, so that alerts catch up
 /// soon.
 const CATCH_UP_MS: i64 = 3_600_000;
+/// How far back that backfill goes. A longer gap is more likely a jump of the clock than an outage.
+const MAX_BACKFILL_MS: i64 = 31 * DAY_MS;
 /// A rule group leaves out timestamps once so many in a row took longer than its interval.
 const SLOW_EVALUATIONS: u32 = 3;
 /// The size of a rule group's state after compression, in bytes.
@@ -44,6 +47,8 @@ const MAX_STATE_BYTES: usize = 2 << 20;
 const REPLICATION_TIME: Duration = Duration::from_secs(6);
 /// The longest sleep. After it the clock is read again, which may have been set.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
+/// The built-in rule group with the alert `TributaryWatchdog`.
+const WATCHDOG_GROUP: &str = "tributary-watchdog";
 
 pub(super) struct GroupTask {
     context: Arc<Context>,
@@ -85,6 +90,7 @@ impl GroupTask {
             slow_evaluations: 0,
             unsaved: Default::default(),
         };
+        task.return_from_the_future();
         task.publish(false);
         let goes_on =
             task.evaluation.state.evaluated_ms.is_some() && !task.context.rules.cluster.is_alone();
@@ -148,6 +154,7 @@ impl GroupTask {
 
     /// Returns false if no timestamp was ready.
     async fn run_once(&mut self) -> Result<bool, Deposed> {
+        self.return_from_the_future();
         self.skip_old_timestamps();
         let Some(absent) = self.ready(self.next_ms()).await else { return Ok(false) };
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled;
@@ -203,7 +210,7 @@ impl GroupTask {
             || now_ms - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
             || (has_caught_up && self.follows_current_inputs());
         self.publish(is_current);
-        if is_current {
+        if is_current && !self.is_silenced_watchdog() {
             let cluster = self.context.rules.cluster.metadata();
             let is_tenant = |name: &str| {
                 cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
@@ -224,20 +231,35 @@ impl GroupTask {
             && inputs.iter().all(|input| positions.get(input).is_some_and(|input| input.is_current))
     }
 
-    /// A new rule group begins at once, and so does one whose state is from a clock that was far
-    /// ahead.
+    /// Goes on with the present if the cluster time was ahead, instead of waiting for that time.
+    fn return_from_the_future(&mut self) {
+        let now_ms = self.context.now_ms();
+        let state = &mut self.evaluation.state;
+        self.began_ms = self.began_ms.min(now_ms);
+        if state.evaluated_ms > Some(now_ms.saturating_add_unsigned(MAX_CLOCK_OFFSET_MS)) {
+            state.rewind(now_ms);
+            self.began_ms = now_ms;
+            self.publish(false);
+        }
+    }
+
+    /// A new rule group begins at once.
     fn next_ms(&self) -> i64 {
         let group = &self.scheduled.group;
-        let now_ms = self.context.now_ms() - group.query_offset_ms;
-        match self
-            .evaluation
-            .state
-            .evaluated_ms
-            .filter(|evaluated_ms| *evaluated_ms < now_ms + CATCH_UP_MS)
-        {
+        match self.evaluation.state.evaluated_ms {
             Some(evaluated_ms) => group.timestamp_at(evaluated_ms) + group.interval_ms,
-            None => group.timestamp_at(now_ms.min(self.began_ms - group.query_offset_ms)),
+            None => group.timestamp_at(self.began_ms - group.query_offset_ms),
         }
+    }
+
+    /// Whether this is the rule group of the Watchdog alert, and other alerts may not fire. Its
+    /// notifications then stop, which is how the receiver learns of that.
+    fn is_silenced_watchdog(&self) -> bool {
+        let ScheduledGroup { file, group, .. } = &*self.scheduled;
+        let has_error = self.evaluation.state.rules.values().any(|rule| rule.error.is_some());
+        file.starts_with(BUILT_IN)
+            && group.name == WATCHDOG_GROUP
+            && (has_error || self.absent.lacks_shards || self.context.rules.health().is_lagging())
     }
 
     /// The name of the rule group in the log of slow queries.
@@ -355,6 +377,7 @@ impl GroupTask {
         self.add_gap(from_ms, to_ms, "no core evaluated the rules".into());
         let filter =
             RuleFilter { file: file.clone(), group: group.name.clone(), rule: String::new() };
+        let from_ms = from_ms.max(group.timestamp_at(to_ms - MAX_BACKFILL_MS));
         let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
         if group.has_recording_rules() {
             self.unsaved.insert(backfill_key(tenant, &backfill), Some(pack(&backfill)));

@@ -83,6 +83,16 @@ impl RuleMetrics {
         vec![("rule_queries", self.queries.clone()), ("incident_searches", self.searches.clone())]
     }
 
+    /// The time at which the next evaluations of half of the rule groups were or will be due. Those
+    /// that wait for others do not count, or one slow rule group could make most of them late.
+    pub(super) fn median_due_ms(&self) -> Option<i64> {
+        let groups = self.groups.lock();
+        let independent = groups.values().filter(|group| group.scheduled.inputs.is_empty());
+        let mut all = Vec::from_iter(independent.map(|group| group.due_ms));
+        all.sort_unstable();
+        all.get(all.len().saturating_sub(1) / 2).copied()
+    }
+
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
         let mut all = self.read(&[]);
         all.push(SEARCH_SECONDS.of(&[], self.examination_ms.get() as f64 / 1000.0));

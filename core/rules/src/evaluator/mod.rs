@@ -35,6 +35,7 @@ use self::remote_write::{TargetTask, forget_removed_targets};
 use self::role::{Deposed, Role, RoleCheck};
 use crate::cluster::Rules;
 use crate::cluster::document::{Key, Kind};
+use crate::cluster::health::EvaluatorReport;
 
 /// The interval at which a core checks whether it leads, and whether the rules have changed.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -69,9 +70,13 @@ impl EvaluatorService {
         let EvaluatorService { rules, source, alertmanagers, metrics } = self;
         let cluster = &rules.cluster;
         loop {
-            if cluster.leads_rule_states()
-                && let Some(role) = Role::claim(cluster, rules.clock.now_ms()).await
-            {
+            if !cluster.leads_rule_states() {
+                *rules.report.lock() = EvaluatorReport::default();
+                sleep(LOOK_EVERY).await;
+                continue;
+            }
+            rules.report.lock().due_ms.get_or_insert(rules.clock.now_ms());
+            if let Some(role) = Role::claim(cluster, rules.clock.now_ms()).await {
                 info!("this core evaluates the rules");
                 metrics.is_evaluator.set(1);
                 let context = Context::new(
@@ -85,6 +90,10 @@ impl EvaluatorService {
                 while cluster.leads_rule_states() && !role.has_ended() {
                     tasks.follow_catalogue();
                     sleep(LOOK_EVERY).await;
+                    *rules.report.lock() = EvaluatorReport {
+                        due_ms: metrics.median_due_ms(),
+                        notification_problems: alertmanagers.problems(),
+                    };
                 }
                 info!("this core no longer evaluates the rules");
             }

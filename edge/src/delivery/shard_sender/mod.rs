@@ -60,6 +60,16 @@ pub(crate) struct Watermark {
     pub(crate) watermark_ms: i64,
 }
 
+impl Watermark {
+    /// The watermark follows a clock that is set back by more than this many milliseconds.
+    pub(crate) const MAX_SETBACK_MS: i64 = 60_000;
+
+    /// Whether this watermark is news to a shard that has got `sent_ms` last.
+    fn follows(self, sent_ms: i64) -> bool {
+        !(sent_ms.saturating_sub(Self::MAX_SETBACK_MS)..=sent_ms).contains(&self.watermark_ms)
+    }
+}
+
 pub(crate) struct ShardSender {
     pub(crate) shard: ShardId,
     pub(crate) shards: Arc<dyn Shards>,
@@ -178,8 +188,8 @@ impl ShardSender {
                 answered = Instant::now();
             }
             if let Some(producer) = self.current {
-                if let Some(Watermark { after, watermark_ms }) = latest.watermark
-                    && watermark_ms > sent_watermark_ms
+                if let Some(watermark @ Watermark { after, watermark_ms }) = latest.watermark
+                    && watermark.follows(sent_watermark_ms)
                 {
                     let message = ProducerMessage::Watermark { producer, after, watermark_ms };
                     let now_ms = self.clock.now_ms();

@@ -1,6 +1,7 @@
 //! The commands that concern the cluster and its nodes.
 
 pub(crate) mod ca;
+pub(crate) mod clock;
 pub(crate) mod cores;
 pub(crate) mod edges;
 pub(crate) mod losses;

@@ -12,27 +12,33 @@ use crate::table::{age, size, table};
 
 #[derive(Args)]
 pub struct StatusArgs {
-    /// Shows the progress until all cores are up and every replica is caught up and on its assigned
-    /// core
+    /// Shows the progress until all cores are up, every replica is caught up and on its assigned
+    /// core, and the cluster is no longer degraded
     #[arg(long)]
     wait: bool,
+    /// Exits with 5 if the cluster is healthy but has warnings, such as a late edge
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
 
 /// Returns the exit code. The codes 1 and 2 mean that the command has failed or is malformed.
-pub(crate) async fn run(StatusArgs { wait, admin }: StatusArgs) -> Result<u8> {
-    let status = if wait {
-        wait_until(&admin, StatusResponse::is_settled).await?
-    } else {
-        admin.status().await?
-    };
+pub(crate) async fn run(StatusArgs { wait, strict, admin }: StatusArgs) -> Result<u8> {
+    let status =
+        if wait { wait_until(&admin, has_recovered).await? } else { admin.status().await? };
     print_status(&status, admin.output);
     Ok(match status.health().level {
+        HealthLevel::Healthy if strict && !status.warnings.is_empty() => 5,
         HealthLevel::Healthy => 0,
         HealthLevel::Degraded => 3,
         HealthLevel::Unhealthy => 4,
     })
+}
+
+/// Whether nothing is left that passes by itself, such as the probation of a core that was slow.
+fn has_recovered(status: &StatusResponse) -> bool {
+    status.is_settled() && status.health().level != HealthLevel::Degraded
 }
 
 pub(crate) fn print_status(status: &StatusResponse, output: Output) {
@@ -67,6 +73,7 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
         println!("There are {} to copy. --wait shows the progress.", size(bytes));
     }
     status.warnings.iter().for_each(|warning| println!("Warning: {warning}."));
+    let has_diverged = status.raft_groups().any(|group| group.has_diverged);
     match health.level {
         HealthLevel::Healthy => {
             let replicas = match status.cores.len() {
@@ -77,8 +84,14 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
             let verdict = if status.warnings.is_empty() { "Healthy" } else { "Otherwise healthy" };
             println!("{verdict}: every shard {replicas}.");
         }
+        HealthLevel::Degraded if status.is_settled() => {
+            println!("Degraded: every shard accepts writes, but not all parts work well.");
+        }
         HealthLevel::Degraded => {
             println!("Degraded: every shard accepts writes, but not all replicas are in place.");
+        }
+        HealthLevel::Unhealthy if health.accepts_writes && has_diverged => {
+            println!("Unhealthy: every shard accepts writes, but replicas have diverged.");
         }
         HealthLevel::Unhealthy if health.accepts_writes => {
             println!("Unhealthy: every shard accepts writes, but a loss is not acknowledged.");
@@ -111,6 +124,7 @@ pub(crate) fn table_of_cores(status: &StatusResponse) -> String {
         let CoreStatus { node, zone, address, holds, leaderships, release, newest_level, .. } =
             core.clone();
         let state = match (core.phase().leaving(), given(&core.problem)) {
+            (None, None) if !core.slow_cause.is_empty() => format!("slow: {}", core.slow_cause),
             (None, None) => "up".into(),
             (None, Some(problem)) => format!("unreachable: {problem}"),
             (Some(leaving), None) => leaving.into(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_store::StoreHandle;
 
+use crate::cluster::Cores;
 use crate::invariants::{Violation, violated};
 
 /// How long the replicas may take to have applied the same entries at one moment. New ones come
@@ -40,6 +41,22 @@ pub(crate) async fn replicas_are_alike(cores: &[StoreHandle]) -> Result<(), Viol
         }
         if digests.iter().any(|digest| *digest != digests[0]) {
             return violated("replicas are alike", format!("shard {shard} has {digests:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// The cluster's own comparison of its replicas, the cluster metadata included, has found nothing.
+pub(crate) async fn no_divergence_is_reported(cores: &Cores) -> Result<(), Violation> {
+    for core in cores.in_use() {
+        let status = core.machine.call(|core| async move { core.control.status.get().await }).await;
+        if let Some(group) =
+            status.unwrap_or_default().raft_groups().find(|group| group.has_diverged)
+        {
+            return violated(
+                "replicas are alike",
+                format!("{} reports {group:?}", core.machine.name),
+            );
         }
     }
     Ok(())

@@ -22,7 +22,7 @@ use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_raft::{CoreOptions, LinkedCore, ReplicatedStore};
-use tributary_runtime::{Shutdown, SystemClock};
+use tributary_runtime::{ClusterClock, Shutdown, SystemClock};
 use tributary_store::{Options, SetRetention, ShardCommand, StoreHandle};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -49,7 +49,7 @@ impl Running {
             // The Raft groups of this folder have the id of its core as their only member.
             let disk = Arc::new(disk.clone());
             let core = LinkedCore::open(disk.clone(), CoreOptions::default(), None).await?;
-            let node = core.join(Arc::new(SystemClock)).await?;
+            let node = core.join(ClusterClock::new(Arc::new(SystemClock))).await?;
             ReplicatedStore::open(disk, options, node).await?
         } else {
             ReplicatedStore::open_alone(&disk, options).await?

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tributary_prometheus::{SeriesPoints, divide_into_requests};
 use tributary_proto::EdgeId;
 use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
-use tributary_runtime::DAY_MS;
+use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
 
 use super::metrics::TargetMetrics;
 use super::sender::{Known, Sender};
@@ -75,12 +75,25 @@ impl TargetTask {
         }
         task.save().await?;
         loop {
+            task.return_from_the_future();
             let complete = task.complete_until().await;
             sleep(SEND_EVERY).await;
             let Some((until_ms, late_edges)) = complete else { continue };
             while task.position.sent_ms < until_ms && task.send_chunk(until_ms, &late_edges).await?
             {
             }
+        }
+    }
+
+    /// Goes on with the present if the cluster time was ahead, instead of waiting for that time.
+    fn return_from_the_future(&mut self) {
+        let now_ms = self.context.now_ms();
+        let TargetPosition { sent_ms, settled_ms, .. } = self.position;
+        if sent_ms > now_ms.saturating_add_unsigned(MAX_CLOCK_OFFSET_MS) {
+            let sent_ms = settled_ms.min(now_ms);
+            self.position =
+                TargetPosition { sent_ms, chunk: None, settled_ms: sent_ms, abandoned_ms: now_ms };
+            self.unsettled.clear();
         }
     }
 

@@ -119,10 +119,14 @@ impl StateChange {
         if state.is_none() && self.is_expired(context, message) {
             return Ok(Ack::ProducerClosed);
         }
-        let next = match decide(state, message) {
+        let mut next = match decide(state, message) {
             Decision::Ack(ack) => return Ok(ack),
             Decision::Apply(next) => next,
         };
+        // A watermark in the future is from a cluster time that was wrong. Only such a one goes back.
+        if next.watermark_ms > received_ms.saturating_add(MAX_AHEAD_MS) {
+            next.watermark_ms = message.watermark_ms().unwrap_or(next.watermark_ms);
+        }
         let dropped_before = self.dropped_samples();
         let read = match message {
             _ if context.is_skipped => Ok(HeadBatch::default()),

@@ -9,6 +9,7 @@ use tributary_disk::{ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, S
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::link::EdgeProducers;
 use tributary_proto::{EdgeId, ProducerMessage, Seq, ShardId};
+use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
@@ -198,6 +199,23 @@ impl View {
         let used_ms =
             |id| self.layouts_used_ms.get(&(tenant.clone(), id)).copied().unwrap_or(i64::MIN);
         self.layouts(tenant).map(move |(id, layout)| (used_ms(id), layout))
+    }
+
+    /// A hash of the last batch of each live producer and of the cutoffs. Replicas that have applied
+    /// the same number of entries have diverged if it differs. It reads nothing from the disk.
+    pub fn state_digest(&self) -> u64 {
+        let mut hash = Xxh3Default::new();
+        // The live producers come first.
+        for (producer, state) in self.producers.iter().take_while(|(_, state)| !state.closed) {
+            hash.update(&producer.to_bytes());
+            hash.update(&state.last.0.to_le_bytes());
+            hash.update(&state.digests.back().map_or(0, |digest| digest.0).to_le_bytes());
+        }
+        for (tenant, cutoffs) in &*self.cutoffs {
+            hash.update(tenant.as_str().as_bytes());
+            hash.update(&cutoffs.value());
+        }
+        hash.digest()
     }
 
     /// The end of the last day with data of any tenant. Only days before that of `time_ms` count.

@@ -103,9 +103,10 @@ impl Arguments {
         options.config.external = Labels::from_pairs([("region", region.as_str())]);
         options.grace += FLUSH_SPREAD * number as u32 / self.tokens.len() as u32;
         let access = options.access.clone();
-        let shards = RemoteShards::load(Arc::new(link), region, disk.clone(), access);
-        let shards = Arc::new(shards.await?);
         let clock = Arc::new(SystemClock);
+        let shards =
+            RemoteShards::load(Arc::new(link), region, disk.clone(), access, clock.clone());
+        let shards = Arc::new(shards.await?);
         let (edge, handle) =
             Edge::open(options, BootIdentity::random(), disk, clock, shards.clone()).await?;
         tokio::spawn(edge.run(shutdown));

@@ -1,0 +1,126 @@
+//! Warnings about parts that run but do not work well: links, slow cores, clocks, edges and the
+//! delivery of alerts. Each names the part, and says what to do.
+
+use std::collections::BTreeSet;
+
+use tributary_admin_proto::json::name;
+use tributary_admin_proto::{CoreStatus, StatusResponse};
+use tributary_model::rfc3339;
+use tributary_raft::Cluster;
+use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
+
+use super::metrics::edge_lags_ms;
+
+/// An edge is late from this lag on, as in the alert `TributaryEdgeLagging`.
+const MAX_EDGE_LAG_MS: i64 = 120_000;
+/// Data expires by whole days, so a smaller lag of the deletion clock hardly matters.
+const MAX_DELETION_LAG_MS: i64 = DAY_MS;
+/// The most edges that one warning names.
+const MAX_NAMED_EDGES: usize = 5;
+
+/// `diverged` has the ids of the cores whose replicas differ from the others.
+pub(super) fn gray_failure_warnings(
+    cluster: &Cluster,
+    status: &StatusResponse,
+    diverged: &BTreeSet<String>,
+) -> Vec<String> {
+    let mut warnings = Vec::from_iter(status.faulty_links().into_iter().map(about_link));
+    for core in &status.cores {
+        warnings.extend(about_slowness(core));
+        warnings.extend(about_clock(core));
+        warnings.extend(core.is_reverted.then(|| format!(
+            "{} was started from an earlier state of its disk, and does not vote until its replicas are copied again: keep the other cores running",
+            core.name
+        )));
+        warnings.extend(core.rules_lag_ms.map(|_| format!(
+            "{} does not keep up with the rules, so alerts come late: 'tributary ctl rule list' shows the rule groups, and its log says why",
+            core.name
+        )));
+        warnings.extend(core.notification_problems.iter().cloned());
+    }
+    warnings.extend(diverged.iter().map(|node| format!(
+        "replicas of {} differ from those of other cores, as after the revert of a disk snapshot: check the API keys and tenants on each core, and then give the core that is wrong an empty data folder",
+        name(status, node)
+    )));
+    warnings.extend(about_deletion(cluster, status));
+    warnings.extend(about_edges(cluster, status));
+    warnings
+}
+
+fn about_link((one, other, relay): (&str, &str, Option<&str>)) -> String {
+    let detour = relay.map_or("no core can relay".into(), |relay| format!("{relay} relays"));
+    format!(
+        "UDP between {one} and {other} is blocked or loses packets, and {detour} their requests: check the firewalls and routes between the two"
+    )
+}
+
+fn about_slowness(core: &CoreStatus) -> Option<String> {
+    let advice = match core.slow_cause.as_str() {
+        "" => return None,
+        "disk" => &format!(
+            "writes to its disk take {} ms: check the disk's errors and its limit of IOPS, or replace it",
+            core.disk_latency_us.unwrap_or(0) / 1000
+        ),
+        "cpu" => "it waits for a processor: check its CPU limit, swapping and other processes",
+        _ => "all its links are slow or lose packets: check its network interface",
+    };
+    Some(format!("{} has given its leaderships and edges to the others, since {advice}", core.name))
+}
+
+fn about_clock(core: &CoreStatus) -> Option<String> {
+    let offset = wrong_by(core.clock_offset_ms?)?;
+    Some(format!("the clock of {} is {offset}: check its time synchronisation", core.name))
+}
+
+/// Describes the offset of a clock, if that is wrong.
+fn wrong_by(offset_ms: i64) -> Option<String> {
+    let direction = if offset_ms > 0 { "ahead of" } else { "behind" };
+    let size_ms = offset_ms.unsigned_abs();
+    (size_ms > MAX_CLOCK_OFFSET_MS)
+        .then(|| format!("{} s {direction} the cluster time", size_ms / 1000))
+}
+
+fn about_deletion(cluster: &Cluster, status: &StatusResponse) -> Option<String> {
+    if !cluster.has_agreed_time() {
+        let is_wrong = |core: &CoreStatus| about_clock(core).is_some();
+        return status.cores.iter().any(is_wrong).then(|| {
+            "no quorum of cores agrees on the time, so no data expires until their clocks are right"
+                .into()
+        });
+    }
+    let now_ms = cluster.now_ms();
+    let deletion_ms =
+        cluster.deletion_ms().filter(|time_ms| now_ms - time_ms > MAX_DELETION_LAG_MS)?;
+    Some(format!(
+        "the cluster time has jumped ahead, or the cluster was stopped, so data expires as if it were {}: if {} is the right time, run 'tributary ctl clock confirm', and otherwise correct the clocks",
+        rfc3339::format(deletion_ms),
+        rfc3339::format(now_ms)
+    ))
+}
+
+fn about_edges(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
+    let metadata = cluster.metadata();
+    let late = edge_lags_ms(cluster).into_iter().filter(|(_, lag_ms)| *lag_ms > MAX_EDGE_LAG_MS);
+    let late = late.map(|((name, _), lag_ms)| format!("{name} by {} s", lag_ms / 1000));
+    let connected = status.edges.iter().filter(|edge| edge.is_connected);
+    let wrong_clocks = connected.filter_map(|edge| {
+        let name = metadata.edges.get(&edge.id)?.name.short();
+        Some(format!("{name} is {}", wrong_by(edge.clock_offset_ms?)?))
+    });
+    let late = some_of(late.collect()).map(|edges| format!(
+        "some edges are late, so queries and rules lack their latest counts ({edges}): check that they run and reach the cores, or remove them with 'tributary ctl edge remove'"
+    ));
+    let wrong_clocks = some_of(wrong_clocks.collect()).map(|edges| {
+        format!("the clocks of some edges are wrong ({edges}): check their time synchronisation")
+    });
+    late.into_iter().chain(wrong_clocks).collect()
+}
+
+/// Lists the first items, and counts the others. Returns `None` if there are none.
+fn some_of(mut items: Vec<String>) -> Option<String> {
+    if let more @ 1.. = items.len().saturating_sub(MAX_NAMED_EDGES) {
+        items.truncate(MAX_NAMED_EDGES);
+        items.push(format!("and {more} more"));
+    }
+    Some(items.join(", ")).filter(|list| !list.is_empty())
+}

@@ -1,0 +1,39 @@
+//! What the heartbeats say about the health of a core, for the status and the metrics.
+
+use tributary_proto::link::{Latencies, SlowCause};
+
+use crate::node::raft_node::RaftNode;
+
+#[derive(Clone, Copy, Debug)]
+pub struct CoreCondition {
+    /// How far the core's clock is ahead of the cluster time.
+    pub clock_offset_ms: i64,
+    /// It is `None` for a core of release 0.1.0.
+    pub latencies: Option<Latencies>,
+    pub slow_cause: SlowCause,
+    /// Whether its data folder has gone back in time, and is not yet copied again.
+    pub is_reverted: bool,
+}
+
+impl RaftNode {
+    /// Returns `None` unless the core is this one, or answers heartbeats.
+    pub(crate) fn condition_of(&self, core: u64) -> Option<CoreCondition> {
+        let clock_offset_ms = self.clock_offset_ms(core)?;
+        if core == self.id {
+            let slowness = self.slowness.lock();
+            return Some(CoreCondition {
+                clock_offset_ms,
+                latencies: Some(slowness.latencies()).filter(|_| !self.is_alone()),
+                slow_cause: slowness.cause(),
+                is_reverted: self.progress.is_reverted(),
+            });
+        }
+        let report = self.report_of(core)?;
+        Some(CoreCondition {
+            clock_offset_ms,
+            latencies: report.latencies,
+            slow_cause: report.slow_cause,
+            is_reverted: report.is_reverted,
+        })
+    }
+}

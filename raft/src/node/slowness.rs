@@ -1,0 +1,175 @@
+//! Slow-node detection: whether this core is much slower than a quorum of the others. No IO.
+//!
+//! The comparison is relative, so an overload of all cores moves nothing. A core without its work
+//! may seem fast again, so it waits twice as long after each relapse (decision 0098).
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tributary_proto::link::{Latencies, SlowCause};
+
+/// A wait counts as slow from this length on, and if it is `RATIO` times that of the others.
+const MIN_DISK_WAIT: Duration = Duration::from_millis(500);
+const MIN_OTHER_WAIT: Duration = Duration::from_millis(250);
+const RATIO: u64 = 5;
+/// The number of samples of which the median counts. There is one in each second.
+const SAMPLES: usize = 9;
+/// How long a core has to seem slow. The medians of the others follow a common cause within this
+/// time, and its own forget a single stall.
+const CONFIRMATION: Duration = Duration::from_secs(8);
+/// How long a slow core has to seem fast.
+const MIN_PROBATION: Duration = Duration::from_secs(30);
+const MAX_PROBATION: Duration = Duration::from_secs(16 * 60);
+
+#[derive(Default)]
+pub(crate) struct Slowness {
+    disk: Samples,
+    cpu: Samples,
+    network: Samples,
+    cause: SlowCause,
+    /// Since when the comparison has contradicted `cause`.
+    contradicted_since: Option<Instant>,
+    probation: Duration,
+    recovered_at: Option<Instant>,
+}
+
+/// The longest waits of one second.
+pub(crate) struct Waits {
+    /// It is `None` if nothing was written.
+    pub(crate) disk: Option<Duration>,
+    pub(crate) cpu: Duration,
+    pub(crate) network: Duration,
+}
+
+/// The latest samples in microseconds, the oldest first.
+#[derive(Default)]
+struct Samples([u64; SAMPLES]);
+
+impl Slowness {
+    pub(crate) fn cause(&self) -> SlowCause {
+        self.cause
+    }
+
+    pub(crate) fn latencies(&self) -> Latencies {
+        Latencies {
+            disk_us: self.disk.median(),
+            cpu_us: self.cpu.median(),
+            network_us: self.network.median(),
+        }
+    }
+
+    /// Adds the waits of a second. `others` are the latencies of the cores that answer, and `quorum`
+    /// of them have to be much faster.
+    pub(crate) fn observe(
+        &mut self,
+        now: Instant,
+        waits: &Waits,
+        others: &[Latencies],
+        quorum: usize,
+    ) {
+        if let Some(wait) = waits.disk {
+            self.disk.push(wait);
+        }
+        self.cpu.push(waits.cpu);
+        self.network.push(waits.network);
+
+        let found = self.compare(others, quorum);
+        let was_slow = self.cause != SlowCause::None;
+        if was_slow == (found != SlowCause::None) {
+            self.cause = found;
+            self.contradicted_since = None;
+            return;
+        }
+        let needed = if was_slow { self.probation } else { CONFIRMATION };
+        if now - *self.contradicted_since.get_or_insert(now) < needed {
+            return;
+        }
+        self.cause = found;
+        self.contradicted_since = None;
+        if was_slow {
+            self.recovered_at = Some(now);
+        } else if self.recovered_at.is_some_and(|at| now - at < MAX_PROBATION) {
+            self.probation = MAX_PROBATION.min(2 * self.probation);
+        } else {
+            self.probation = MIN_PROBATION;
+        }
+    }
+
+    /// The processor comes first, since a lack of it lengthens the other waits too.
+    fn compare(&self, others: &[Latencies], quorum: usize) -> SlowCause {
+        let own = self.latencies();
+        let is_slow = |wait_us: fn(&Latencies) -> u64, least: Duration| {
+            let is_faster =
+                |other: &&Latencies| wait_us(other).saturating_mul(RATIO) < wait_us(&own);
+            Duration::from_micros(wait_us(&own)) >= least
+                && others.iter().filter(is_faster).count() >= quorum
+        };
+        if is_slow(|all| all.cpu_us, MIN_OTHER_WAIT) {
+            SlowCause::Cpu
+        } else if is_slow(|all| all.disk_us, MIN_DISK_WAIT) {
+            SlowCause::Disk
+        } else if is_slow(|all| all.network_us, MIN_OTHER_WAIT) {
+            SlowCause::Network
+        } else {
+            SlowCause::None
+        }
+    }
+}
+
+impl Samples {
+    fn push(&mut self, wait: Duration) {
+        self.0.rotate_left(1);
+        self.0[SAMPLES - 1] = wait.as_micros() as u64;
+    }
+
+    fn median(&self) -> u64 {
+        let mut sorted = self.0;
+        sorted.sort_unstable();
+        sorted[SAMPLES / 2]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the seconds in which the verdict changes, for a core whose writes take 2 s in the
+    /// seconds of `is_slow`, beside others whose writes take `others_ms`.
+    fn changes(is_slow: impl Fn(u64) -> bool, others_ms: &[u64]) -> Vec<u64> {
+        let began = Instant::now();
+        let latencies = |ms: &u64| Latencies { disk_us: ms * 1000, ..Latencies::default() };
+        let others = Vec::from_iter(others_ms.iter().map(latencies));
+        let mut slowness = Slowness::default();
+        let changes = |second: &u64| {
+            let before = slowness.cause();
+            let disk = Some(Duration::from_millis(if is_slow(*second) { 2000 } else { 5 }));
+            let waits = Waits { disk, cpu: Duration::ZERO, network: Duration::ZERO };
+            slowness.observe(began + Duration::from_secs(*second), &waits, &others, 2);
+            slowness.cause() != before
+        };
+        (0..600).filter(changes).collect()
+    }
+
+    #[test]
+    fn a_slow_disk_is_noticed_within_seconds_and_trusted_again_after_half_a_minute() {
+        assert_eq!(changes(|second| (100..200).contains(&second), &[5, 8]), [112, 234]);
+    }
+
+    #[test]
+    fn a_short_stall_changes_nothing() {
+        assert_eq!(changes(|second| (100..107).contains(&second), &[5, 8]), [0; 0]);
+    }
+
+    #[test]
+    fn a_core_is_not_slow_unless_a_quorum_of_others_is_much_faster() {
+        for others_ms in [&[1500, 2500][..], &[5, 1000], &[5]] {
+            assert_eq!(changes(|_| true, others_ms), [0; 0]);
+        }
+    }
+
+    #[test]
+    fn each_relapse_doubles_the_time_until_the_core_is_trusted() {
+        let changes = changes(|second| second % 200 < 20, &[5, 8]);
+        assert_eq!(changes, [12, 54, 212, 284, 412, 544]);
+    }
+}

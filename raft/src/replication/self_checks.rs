@@ -1,0 +1,134 @@
+//! The loops in which a core watches itself: its speed, its clocks and its progress mark.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+use tributary_disk::Disk;
+use tributary_proto::link::SlowCause;
+use tributary_runtime::{Clock, DAY_MS, MAX_CLOCK_OFFSET_MS};
+use tributary_store::StoreHandle;
+
+use crate::node::slowness::Waits;
+use crate::replication::heartbeats::HEARTBEAT_INTERVAL;
+use crate::replication::raft_groups::RaftGroups;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The wait for a processor is the time by which a sleep of this length ends too late.
+const CPU_PROBE: Duration = Duration::from_millis(200);
+/// How often the progress mark rises. A data folder that goes back by less may not be noticed.
+const MARK_EVERY: Duration = Duration::from_secs(5);
+/// The deletion clock of a cluster that has none yet begins at most this long after the last day
+/// with data. The cluster may have been stopped for a week.
+const MAX_FIRST_LEAD_MS: i64 = 7 * DAY_MS;
+
+impl RaftGroups {
+    /// Never returns.
+    pub(super) async fn check_self(&self, store: &StoreHandle) {
+        let Some(file) = &self.node.file else { return std::future::pending().await };
+        let in_cluster = async {
+            self.node.await_membership(|membership| membership.cores.len() > 1).await;
+            tokio::join!(self.watch_speed(), self.raise_marks(&*file.disk));
+        };
+        tokio::join!(in_cluster, self.keep_time(store, &*file.disk));
+    }
+
+    async fn watch_speed(&self) {
+        let node = &self.node;
+        loop {
+            let waits = self.measure_waits().await;
+            let others =
+                Vec::from_iter(node.reports().iter().filter_map(|report| report.latencies));
+            let mut slowness = node.slowness.lock();
+            let before = slowness.cause();
+            slowness.observe(Instant::now(), &waits, &others, node.quorum());
+            match (before, slowness.cause()) {
+                (SlowCause::None, SlowCause::None) => {}
+                (SlowCause::None, cause) => warn!(
+                    cause = cause.label(),
+                    latencies = ?slowness.latencies(),
+                    "this core is much slower than the others, and gives up its leaderships and edges"
+                ),
+                (_, SlowCause::None) => info!("this core is as fast as the others again"),
+                _ => {}
+            }
+        }
+    }
+
+    /// Takes a second.
+    async fn measure_waits(&self) -> Waits {
+        let mut cpu = Duration::ZERO;
+        let end = Instant::now() + SECOND;
+        while Instant::now() < end {
+            let began = Instant::now();
+            sleep(CPU_PROBE).await;
+            cpu = cpu.max(began.elapsed().saturating_sub(CPU_PROBE));
+        }
+        let peers = self.node.peers();
+        let delays = peers.iter().map(|peer| {
+            let usual = HEARTBEAT_INTERVAL + peer.round_trip().unwrap_or_default();
+            peer.take_longest_gap().saturating_sub(usual)
+        });
+        Waits {
+            disk: self.all().filter_map(|group| group.activity.take_longest_write()).max(),
+            cpu,
+            network: delays.min().unwrap_or_default(),
+        }
+    }
+
+    /// The mark rises only while a quorum answers. Otherwise a reverted core could make up for its
+    /// lost marks before anyone tells it of them.
+    async fn raise_marks(&self, disk: &dyn Disk) {
+        let node = &self.node;
+        loop {
+            if node.reports().len() + 1 < node.quorum() {
+                sleep(SECOND).await;
+                continue;
+            }
+            let cores = Vec::from_iter(node.membership().cores.keys().copied());
+            if let Err(error) = node.progress.advance(disk, &cores).await {
+                debug!(%error, "the progress mark cannot be saved; will retry");
+            }
+            sleep(MARK_EVERY).await;
+        }
+    }
+
+    /// Advances and saves the deletion clock, and logs when the machine's clock is wrong.
+    async fn keep_time(&self, store: &StoreHandle, disk: &dyn Disk) {
+        let node = &self.node;
+        let mut was_wrong = false;
+        self.ready().await;
+        loop {
+            if node.deletion_ms().is_none() && node.agree_on_time() {
+                self.start_deletion_clock(store);
+            }
+            if let Err(error) = node.deletion_clock.save(disk).await {
+                debug!(%error, "the deletion clock cannot be saved; will retry");
+            }
+            let offset_ms = node.clock_offset_ms(node.id).unwrap_or(0);
+            let is_wrong = offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS;
+            match (std::mem::replace(&mut was_wrong, is_wrong), is_wrong) {
+                (false, true) => warn!(
+                    offset_seconds = offset_ms / 1000,
+                    "this machine's clock is wrong, so the core uses the cluster time: check its time synchronisation"
+                ),
+                (true, false) => info!("this machine's clock is right again"),
+                _ => {}
+            }
+            sleep(SECOND).await;
+        }
+    }
+
+    /// Gives the deletion clock its first time, in a cluster that is new, restored, or upgraded from
+    /// 0.1.0. One core does so, and the others follow it.
+    fn start_deletion_clock(&self, store: &StoreHandle) {
+        if !self.leads_metadata() || self.node.membership().is_being_restored() {
+            return;
+        }
+        let now_ms = self.node.clock.now_ms();
+        // The current day does not count: the core's own samples always have the time of its clock.
+        let latest_ms = store.views().iter().filter_map(|view| view.latest_before(now_ms)).max();
+        let limit_ms = latest_ms.map_or(now_ms, |latest_ms| latest_ms + MAX_FIRST_LEAD_MS);
+        self.node.deletion_clock.trust(now_ms.min(limit_ms));
+    }
+}
