@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, test } from "node:test";
-import { assertAccessible, loaded, page } from "./browser.mjs";
+import { assertAccessible, loaded, page, rewrite } from "./browser.mjs";
 import { sendSpans, startServer, until } from "./server.mjs";
 
 const SERVICE = `<img src=x onerror=alert(1)>"} or {a="\\&b=#`;
@@ -102,4 +102,79 @@ test("the page Cluster says why a destination gets no data", async (context) => 
   await page.goto(`${forwarding.url}cluster`);
   await page.getByRole("row", { name: /jaeger wrong address: check its endpoint/ }).waitFor();
   await assertAccessible();
+});
+
+/** Opens the page Cluster with a copy of the server's core for each zone, and with the changes of that zone. */
+async function openCluster(changesByZone, change) {
+  const zones = Object.keys(changesByZone);
+  await rewrite("status/cluster", (data) => {
+    data.cores = zones.map((zone) => ({
+      ...data.cores[0],
+      name: `core-${zone}`,
+      zone,
+      round_trips_ms: Object.fromEntries(zones.filter((to) => to !== zone).map((to) => [`core-${to}`, 2])),
+      ...changesByZone[zone],
+    }));
+    change?.(data);
+  });
+  await page.goto(`${server.url}cluster`);
+  await loaded("[aria-label='All cores']");
+}
+
+const cellsOf = (table) => page.getByRole("group", { name: table }).locator("tbody :is(th, td)");
+const plain = (texts) => texts.map((text) => text.replaceAll("\u00a0", " "));
+
+test("the page Cluster shows each link between cores once, the faulty ones first", async () => {
+  await openCluster({
+    a: { round_trips_ms: { "core-b": 2, "core-c": 40 } },
+    b: { faulty_links: { "core-c": null } },
+    c: { faulty_links: { "core-b": "core-a", "core-d": null } },
+    d: { round_trips_ms: { "core-b": 2 } },
+  });
+  const links = [
+    ["core-b – core-c", "faulty, relayed through core-a", "2 ms"],
+    ["core-c – core-d", "faulty, no relay", "–"],
+    ["core-a – core-d", "no response", "–"],
+    ["core-a – core-b", "ok", "2 ms"],
+    ["core-a – core-c", "ok", "40 ms"],
+    ["core-b – core-d", "ok", "2 ms"],
+  ];
+  assert.deepEqual(plain(await cellsOf("All links").allInnerTexts()), links.flat());
+  await assertAccessible();
+});
+
+test("the page Cluster marks slow and reverted cores, and clocks that are wrong by more than 30 s", async () => {
+  const edge = { name: "edge/one", region: "", connected: true, complete_to_ms: null, clock_offset_ms: 45_000 };
+  await rewrite("status/edges", (data) => (data.edges = [edge]));
+  await openCluster({
+    a: { clock_offset_ms: 30_000, slow_cause: "disk", disk_latency_ms: 2000 },
+    b: { clock_offset_ms: -300_000 },
+    c: { reverted: true },
+  });
+  const marked = async (table) => plain(await cellsOf(table).locator(".warn").allInnerTexts());
+  assert.deepEqual(await marked("All cores"), ["slow: disk", "5 min behind", "reverted"]);
+  assert.deepEqual(await marked("All edges"), ["45 s ahead"]);
+  await page.getByRole("row", { name: /^core-a .* 30\ss ahead 2\ss/ }).waitFor();
+});
+
+test("an unreachable core hides no other problem of the cluster", async () => {
+  const degrading = [
+    "The disk of core-a is much slower than the others.",
+    "The data folder of core-b has gone back in time.",
+    "Rules and alerts are 300 s behind the present.",
+    "The link between core-a and core-b is broken or loses packets.",
+  ];
+  const diverged = "The replicas of these shards have diverged: 0.";
+  const warning = "the clock of core-b is 300 s behind the cluster time: check its time synchronisation";
+  await openCluster({ a: {}, b: {}, c: { problem: "it does not respond" } }, (data) => {
+    const problems = ["The core core-c is unreachable.", ...degrading, diverged];
+    data.health = { level: "unhealthy", accepts_writes: true, problems };
+    data.warnings = [warning];
+    data.shards[0].diverged = true;
+  });
+  const listed = (level) => page.locator(`.cluster-problem.${level} strong`).allInnerTexts();
+  assert.deepEqual(await listed("bad"), ["core-c is unreachable: it does not respond.", diverged]);
+  assert.deepEqual(await listed("warn"), [...degrading, `Warning: ${warning}.`]);
+  await page.getByText(/^\d+ shards? with/).click();
+  await page.getByRole("row", { name: /^0 diverged/ }).waitFor();
 });

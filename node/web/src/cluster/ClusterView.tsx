@@ -9,7 +9,7 @@ import { Memory } from "./Memory";
 import { Usage } from "./Usage";
 import { findProblems } from "./problems";
 import { type ClusterState, loadState } from "./state";
-import { Cores, EdgeTable, Regions, Targets } from "./tables";
+import { Cores, EdgeTable, Links, Regions, Targets } from "./tables";
 import "./cluster.css";
 
 export function ClusterView() {
@@ -29,6 +29,7 @@ export function ClusterView() {
       </Card>
       <Destinations />
       <Cores {...state} />
+      {state.cores.length > 1 && <Links {...state} />}
       <Memory />
       <Backup {...state} />
       <Targets targets={state.targets} />

@@ -14,6 +14,8 @@ export interface ClusterProblem {
 }
 
 const FOLLOW: [string, string] = ["Follow the progress", "tributary ctl status --wait"];
+/** Matches the server's sentences about missing cores, replicas and data, which this file says with more advice. */
+const ABOUT_REPLICAS = /^(The core|These shards|The cluster metadata|The state of the rules|Raft groups|Loss) /;
 
 /** What needs attention, the most urgent first. */
 export function findProblems(state: ClusterState): ClusterProblem[] {
@@ -27,9 +29,11 @@ export function findProblems(state: ClusterState): ClusterProblem[] {
     ...ofShards(shards),
   ];
   // The server decides whether the cluster is healthy, also for reasons that have no advice here.
-  const level: ClusterProblem["level"] = health.level === "unhealthy" ? "bad" : "warn";
+  const level: ClusterProblem["level"] = health.accepts_writes ? "warn" : "bad";
+  const aboutReplicas = health.problems.filter((text) => ABOUT_REPLICAS.test(text));
   if (!ofCores.some((problem) => problem.level === "bad" || problem.level === level))
-    ofCores.push(...health.problems.map((text) => ({ level, text, steps: [FOLLOW] })));
+    ofCores.push(...aboutReplicas.map((text) => ({ level, text, steps: [FOLLOW] })));
+  ofCores.push(...health.problems.filter((text) => !aboutReplicas.includes(text)).map(ofHealthProblem));
   const all = [...ofCores, ...edges.flatMap(ofEdge), ...others.map(ofWarning), ...targets.flatMap(ofTarget)];
   return all.sort((a, b) => a.level.localeCompare(b.level));
 }
@@ -70,6 +74,11 @@ function ofShards(shards: ShardSummary[]): ClusterProblem[] {
     const rest = toCopy ? ` There are ${bytes(toCopy)} to copy.` : "";
     return { ...problem, text: `${plural(group.length, "shard")} ${problem.text}.${rest}` };
   });
+}
+
+/** A problem such as a slow core or a faulty link. One of the server's warnings says what to do about it. */
+function ofHealthProblem(text: string): ClusterProblem {
+  return { level: text.includes(" have diverged") ? "bad" : "warn", text, steps: [] };
 }
 
 function ofEdge(edge: EdgeSummary): ClusterProblem[] {

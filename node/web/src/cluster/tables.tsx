@@ -1,14 +1,24 @@
 import { isBehind } from "../core/completeness";
-import { ago, bytes, count, millis, plural } from "../core/format";
+import { ago, bytes, count, duration, millis, plural } from "../core/format";
 import type { ActiveTarget, CoreSummary, EdgeSummary, ShardSummary } from "../core/responses";
 import { completeness } from "../core/status";
 import { Card } from "../ui/Card";
-import { Table } from "../ui/Table";
-import { type ClusterState, coreName, edgeName } from "./state";
+import { type Column, Table } from "../ui/Table";
+import { type ClusterState, type CoreLink, coreName, edgeName, linksBetween } from "./state";
+
+/** The server warns of a clock that is further than this from the cluster time. */
+const MAX_CLOCK_OFFSET_MS = 30_000;
 
 const badge = (level: string, text: string) => <span class={`badge ${level}`}>{text}</span>;
 const completeTo = ({ complete_to_ms: time }: { complete_to_ms: number | null }) =>
   time === null ? "no data yet" : <span class={isBehind(time) ? "bad" : ""}>{ago(time)}</span>;
+
+function clockOffset({ clock_offset_ms: offset }: { clock_offset_ms: number | null }) {
+  if (!offset) return millis(offset ?? NaN);
+  const size = Math.abs(offset);
+  const direction = offset > 0 ? "ahead" : "behind";
+  return size > MAX_CLOCK_OFFSET_MS ? badge("warn", `${duration(size)} ${direction}`) : `${millis(size)} ${direction}`;
+}
 
 export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
   const rank = (edge: EdgeSummary) =>
@@ -24,6 +34,7 @@ export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
         ["Region", (edge) => edge.region || "–"],
         ["State", state],
         ["Reports to", (edge) => edge.core || "–", "wide-only"],
+        ["Clock offset", (edge) => (edge.connected ? clockOffset(edge) : "–"), "number"],
         ["Data complete up to", (edge) => (edge.signed_off_ms ? "all sent" : completeTo(edge)), "number"],
         ["Backlog", (edge) => (edge.connected && edge.reported_ms ? bytes(edge.waiting_bytes) : "–"), "number"],
       ]}
@@ -32,14 +43,22 @@ export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
 }
 
 export function Cores({ cores, shards }: ClusterState) {
-  const state = ({ problem, leaving }: CoreSummary) =>
-    leaving ? badge("warn", leaving) : problem ? badge("bad", "unreachable") : badge("good", "up");
+  const state = ({ problem, leaving, reverted, slow_cause: slowCause }: CoreSummary) => {
+    if (leaving) return badge("warn", leaving);
+    if (problem) return badge("bad", "unreachable");
+    if (reverted) return badge("warn", "reverted");
+    return slowCause ? badge("warn", `slow: ${slowCause}`) : badge("good", "up");
+  };
   const roundTrip = (core: CoreSummary) => millis(Math.max(...Object.values(core.round_trips_ms)));
   const diskFull = ({ disk }: CoreSummary) => {
     if (!disk?.has_forecast) return disk ? "not known yet" : "–";
     const days = disk.full_in_days;
     return days === null ? "not at this rate" : days === 0 ? "today" : `in ${plural(days, "day")}`;
   };
+  const comparisons: Column<CoreSummary>[] = [
+    ["Clock offset", clockOffset, "number"],
+    ["Disk latency", (core) => millis(core.disk_latency_ms ?? NaN), "number"],
+  ];
   const note =
     cores.length > 1
       ? "each shard has replicas on up to three cores, one of which is its leader"
@@ -55,6 +74,7 @@ export function Cores({ cores, shards }: ClusterState) {
           ["State", state],
           ["Release", (core) => core.release || "–", "wide-only"],
           ["Longest round trip", roundTrip, "number wide-only"],
+          ...(cores.length > 1 ? comparisons : []),
           ["Replicas", (core) => core.shards, "number"],
           ["Shard leaderships", (core) => core.leaderships, "number"],
           ["Free disk space", ({ disk }) => (disk ? bytes(disk.free_bytes) : "–"), "number wide-only"],
@@ -72,9 +92,10 @@ export function Cores({ cores, shards }: ClusterState) {
 }
 
 function ShardTable({ shards }: { shards: ShardSummary[] }) {
-  const state = ({ failure, leader, write_problem, shortage, moving }: ShardSummary) => {
+  const state = ({ failure, leader, write_problem, diverged, shortage, moving }: ShardSummary) => {
     if (failure || !leader) return badge("bad", failure ? "failed" : "no leader");
     if (write_problem) return badge("bad", "refuses writes");
+    if (diverged) return badge("bad", "diverged");
     return shortage || moving ? badge("warn", shortage ? "under-replicated" : "moving") : badge("good", "healthy");
   };
   const replicas = (shard: ShardSummary) =>
@@ -97,6 +118,28 @@ function ShardTable({ shards }: { shards: ShardSummary[] }) {
         ["Data complete up to", completeTo, "number"],
       ]}
     />
+  );
+}
+
+export function Links({ cores }: ClusterState) {
+  const rank = (link: CoreLink) => (link.isFaulty ? 0 : Number.isNaN(link.roundTripMs) ? 1 : 2);
+  const state = ({ isFaulty, relay, roundTripMs }: CoreLink) => {
+    if (relay) return badge("warn", `faulty, relayed through ${relay}`);
+    if (isFaulty) return badge("bad", "faulty, no relay");
+    return Number.isNaN(roundTripMs) ? badge("bad", "no response") : badge("good", "ok");
+  };
+  return (
+    <Card title="Links between cores" note="a third core relays the requests of a link that is broken or loses packets">
+      <Table
+        label="All links"
+        rows={linksBetween(cores).sort((a, b) => rank(a) - rank(b))}
+        columns={[
+          ["Link", (link) => link.name],
+          ["State", state],
+          ["Round trip", (link) => millis(link.roundTripMs), "number"],
+        ]}
+      />
+    </Card>
   );
 }
 

@@ -55,7 +55,7 @@ export type TemplateList = { templates: Array<SpanNameTemplate>, };
 
 export type ClusterHealth = { level: HealthLevel,
 /**
- * Whether all writes succeed. A cluster is then unhealthy only because of a loss.
+ * Whether all writes succeed. A cluster is then unhealthy only because of its data.
  */
 accepts_writes: boolean,
 /**
@@ -73,7 +73,27 @@ complete_ms: number | null, pending_shards: number, verified_ms: number | null, 
 
 export type ClusterSummary = { cluster: string, version: string, level: number, node: string, evaluator: string | null, health: ClusterHealth, warnings: Array<string>, cores: Array<CoreSummary>, shards: Array<ShardSummary>, backup: BackupSummary | null, losses: Array<LossSummary>, };
 
-export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_metadata: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, disk: DiskSummary | null, };
+export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_metadata: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, disk: DiskSummary | null,
+/**
+ * How far the core's clock is ahead of the cluster time.
+ */
+clock_offset_ms: number | null,
+/**
+ * How long the slowest writes to the core's log have lately taken.
+ */
+disk_latency_ms: number | null,
+/**
+ * Why the core is much slower than the others: `cpu`, `disk` or `network`.
+ */
+slow_cause: string | null,
+/**
+ * The cores to which the link is broken or loses packets, each with the core that relays.
+ */
+faulty_links: { [key in string]: string | null },
+/**
+ * Whether the core's data folder has gone back in time, and is not yet copied again.
+ */
+reverted: boolean, };
 
 export type DiskSummary = { size_bytes: number, free_bytes: number, has_forecast: boolean, full_in_days: number | null, };
 
@@ -89,7 +109,11 @@ reported_ms: number | null, registry_version: number,
 /**
  * Whether the edge lacks the latest tenants and API keys.
  */
-behind: boolean, waiting_messages: number, waiting_bytes: number, };
+behind: boolean, waiting_messages: number, waiting_bytes: number,
+/**
+ * How far the edge's clock is ahead of the cluster time.
+ */
+clock_offset_ms: number | null, };
 
 export type LossSummary = { id: number, from_ms: number | null, to_ms: number, text: string, shards: Array<number>, edges: Array<string>, acknowledged: boolean, };
 
@@ -99,7 +123,11 @@ export type ShardSummary = { shard: number, leader: string | null, entries: numb
 /**
  * Why the shard accepts no writes.
  */
-write_problem: string | null, moving: boolean, bytes: number, bytes_to_copy: number, replicas: Array<ReplicaSummary>, };
+write_problem: string | null, moving: boolean,
+/**
+ * Whether replicas differ that have applied the same entries.
+ */
+diverged: boolean, bytes: number, bytes_to_copy: number, replicas: Array<ReplicaSummary>, };
 
 export type EdgeList = { edges: Array<EdgeSummary>, };
 
