@@ -5,6 +5,7 @@
 #
 # Test with: promtool test rules deploy/alerts/tributary_test.yml
 groups:
+  # The evaluator knows this rule group by its name, and withholds its notifications while other alerts may not fire.
   - name: tributary-watchdog
     interval: 15s
     rules:
@@ -14,7 +15,7 @@ groups:
           severity: none
         annotations:
           summary: "The cluster evaluates its rules and sends its alerts."
-          description: "This alert always fires. If it stops arriving, other alerts do not arrive either."
+          description: "This alert always fires. Its notifications stop when its evaluation fails, shards cannot be read or written, or most rule groups are more than two minutes behind."
           runbook: docs/guides/operations.md#tributarywatchdog
 
   - name: tributary-edges
@@ -40,6 +41,16 @@ groups:
           summary: "All edges of the region {{ $labels.region }} are lagging."
           description: "Queries and rules lack the latest counts of the whole region."
           runbook: docs/guides/operations.md#tributaryregionlagging
+
+      - alert: TributaryEdgeClockWrong
+        expr: min by (edge) (abs(last_over_time(tributary_cluster_edge_clock_offset_seconds[1m]))) > 30
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of the edge {{ $labels.edge }} differs from the cluster time by {{ $value | humanizeDuration }}."
+          description: "The edge checks timestamps and ends its windows by that clock, so its data may be late or dropped."
+          runbook: docs/guides/operations.md#tributaryedgeclockwrong
 
       - alert: TributaryRequestsRefused
         expr: |
@@ -236,8 +247,29 @@ groups:
           severity: warning
         annotations:
           summary: "The clock of {{ $labels.core }} differs from those of all other cores."
-          description: "The difference is more than 30 seconds. Queries that this core answers use the wrong time."
+          description: "The difference is more than 30 seconds. The core uses the cluster time instead. If no quorum of clocks agrees, no data expires."
           runbook: docs/guides/operations.md#tributarycoreclockwrong
+
+      # A core that has got its work back may become slow again at once, so a short recovery does not end the alert.
+      - alert: TributaryCoreSlow
+        expr: max by (core, cause) (max_over_time(tributary_core_slow[1m])) == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The core {{ $labels.core }} is much slower than the others, with the cause {{ $labels.cause }}."
+          description: "It has given up its leaderships and edges. If another core fails, writes wait for this one."
+          runbook: docs/guides/operations.md#tributarycoreslow
+
+      # The state ends when the replicas are copied, which may take only seconds.
+      - alert: TributaryCoreReverted
+        expr: max by (core) (max_over_time(tributary_core_reverted[15m])) == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "The data folder of {{ $labels.core }} has gone back in time."
+          description: "The core was probably started from a disk snapshot. Its replicas do not vote until they are copied again."
+          runbook: docs/guides/operations.md#tributarycorereverted
 
       - alert: TributaryNodeRestarting
         expr: max by (instance) (resets(tributary_probe_rounds_total[15m])) > 3
@@ -316,6 +348,15 @@ groups:
           description: "The core has not been able to reopen them, or to copy them from another core."
           runbook: docs/guides/operations.md#tributaryshardfailed
 
+      - alert: TributaryReplicasDiverged
+        expr: max(last_over_time(tributary_cluster_diverged_raft_groups[1m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Replicas of a shard or of the cluster metadata have diverged."
+          description: "Some cores may lack acknowledged data, or accept a revoked API key. 'tributary ctl status' names the cores that differ."
+          runbook: docs/guides/operations.md#tributaryreplicasdiverged
+
       - alert: TributaryLeadersUnstable
         expr: |
           min(increase(tributary_raft_leader_changes_total[5m])) > 10
@@ -340,6 +381,17 @@ groups:
           summary: "The disk of {{ $labels.instance }} will be full in {{ $value }} days."
           description: "New data takes more space than retention frees. Enlarge the disk, add cores or shorten the retention."
           runbook: docs/guides/operations.md#tributarydiskfillingup
+
+      # The lowest value counts, since the cores adopt the deletion clock that is furthest ahead.
+      - alert: TributaryDeletionPaused
+        expr: min(last_over_time(tributary_cluster_deletion_lag_seconds[1m])) > 86400
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Data and backups expire {{ $value | humanizeDuration }} late."
+          description: "The cluster time has jumped ahead, or the cluster was stopped. Correct the clocks, or run 'tributary ctl clock confirm' if they are right."
+          runbook: docs/guides/operations.md#tributarydeletionpaused
 
       - alert: TributaryDiskSpaceLow
         expr: |
@@ -424,19 +476,20 @@ groups:
   - name: tributary-links
     interval: 15s
     rules:
-      # Some cores hear a core, and others do not. Both ends of a link report it, so they are counted into one alert.
+      # Each end of a link reports it. While a third core relays, the other end counts as up, and the link as faulty, which
+      # heavy loss may interrupt. Without a relay, some cores reach a core and others do not.
       - alert: TributaryCoreLinkBroken
         expr: |
-          count(
-            min by (core) (last_over_time(tributary_core_up[1m])) == 0
-              and max by (core) (last_over_time(tributary_core_up[1m])) == 1
-          ) > 0
-        for: 5m
+          max by (instance, core) (
+            avg_over_time(tributary_core_link_faulty[1m]) >= 0.5
+              or (last_over_time(tributary_core_up[1m]) == 0 and on (core) last_over_time(tributary_core_up[1m]) == 1)
+          )
+        for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "Some running cores cannot reach each other."
-          description: "The query tributary_core_up == 0 shows which cores cannot reach which."
+          summary: "The link from {{ $labels.instance }} to {{ $labels.core }} is broken or loses packets."
+          description: "Both cores run. A third core relays their requests if it can, and 'tributary ctl status' says whether one does."
           runbook: docs/guides/operations.md#tributarycorelinkbroken
 
       # The highest value of the last day stands for the lifetime, which is a setting. Nodes renew after half of it.

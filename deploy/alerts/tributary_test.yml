@@ -52,11 +52,11 @@ tests:
         exp_samples:
           - { labels: '{core="core-3", severity="critical"}', value: 1 }
       # The last sample of core-3 says that core-2 does not answer.
-      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreLinkBroken", alertstate="firing"})
+      - expr: count_over_time(ALERTS{alertname="TributaryCoreLinkBroken", alertstate="firing"}[10m])
         eval_time: 10m
         exp_samples: []
 
-  - name: a broken link between two cores causes one alert
+  - name: a broken link without a relay causes an alert at each end
     interval: 15s
     input_series:
       - series: 'tributary_core_up{instance="core-1:8888", core="core-2"}'
@@ -69,12 +69,94 @@ tests:
         values: 1x40
     promql_expr_test:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreLinkBroken", alertstate="firing"})
-        eval_time: 6m
+        eval_time: 2m
         exp_samples:
-          - { labels: '{severity="warning"}', value: 1 }
+          - { labels: '{instance="core-1:8888", core="core-2", severity="warning"}', value: 1 }
+          - { labels: '{instance="core-2:8888", core="core-1", severity="warning"}', value: 1 }
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreDown", alertstate="firing"})
         eval_time: 6m
         exp_samples: []
+
+  - name: a link that stays faulty is named although both cores are up, and one that is faulty for a minute is not
+    interval: 15s
+    input_series:
+      - series: 'tributary_core_up{instance="core-1:8888", core="core-2"}'
+        values: 1x20
+      - series: 'tributary_core_link_faulty{instance="core-1:8888", core="core-2"}'
+        values: 0x3 1x4 0 1x10
+      - series: 'tributary_core_link_faulty{instance="core-1:8888", core="core-3"}'
+        values: 0x3 1x4 0x11
+    promql_expr_test:
+      - expr: count by (instance, core) (count_over_time(ALERTS{alertname="TributaryCoreLinkBroken", alertstate="firing"}[5m]))
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{instance="core-1:8888", core="core-2"}', value: 1 }
+
+  - name: a core that is slow again and again is named with the cause, and one that is slow once is not
+    interval: 15s
+    input_series:
+      - series: 'tributary_core_slow{instance="core-1:8888", core="core-3", cause="disk"}'
+        values: 1x2 0 1x4 0 1x10
+      - series: 'tributary_core_slow{instance="core-1:8888", core="core-3", cause="cpu"}'
+        values: 0x20
+      - series: 'tributary_core_slow{instance="core-1:8888", core="core-2", cause="cpu"}'
+        values: 1x2 0x17
+    promql_expr_test:
+      - expr: count by (core, cause) (count_over_time(ALERTS{alertname="TributaryCoreSlow", alertstate="firing"}[5m]))
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{core="core-3", cause="disk"}', value: 1 }
+
+  - name: one sample of a reverted core is announced for a quarter of an hour, and a divergence for as long as one core sees it
+    interval: 15s
+    input_series:
+      - series: 'tributary_core_reverted{instance="core-1:8888", core="core-3"}'
+        values: 0x3 1 0x70
+      - series: 'tributary_cluster_diverged_raft_groups{instance="core-1:8888"}'
+        values: 0x75
+      - series: 'tributary_cluster_diverged_raft_groups{instance="core-2:8888"}'
+        values: 0x59 1x15
+    promql_expr_test:
+      - expr: sum without (alertstate) (ALERTS{alertname=~"Tributary(CoreReverted|ReplicasDiverged)", alertstate="firing"})
+        eval_time: 14m
+        exp_samples:
+          - { labels: '{alertname="TributaryCoreReverted", core="core-3", severity="warning"}', value: 1 }
+      - expr: sum without (alertstate) (ALERTS{alertname=~"Tributary(CoreReverted|ReplicasDiverged)", alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - { labels: '{alertname="TributaryReplicasDiverged", severity="critical"}', value: 1 }
+
+  - name: deletion is paused only if it lags by more than a day on all cores
+    interval: 15s
+    input_series:
+      - series: 'tributary_cluster_deletion_lag_seconds{instance="core-1:8888"}'
+        values: 604800x30
+      - series: 'tributary_cluster_deletion_lag_seconds{instance="core-2:8888"}'
+        values: 3600x15 604800x14
+    promql_expr_test:
+      - expr: ALERTS{alertname="TributaryDeletionPaused"}
+        eval_time: 3m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TributaryDeletionPaused", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: "{}", value: 1 }
+
+  - name: the clock of an edge is wrong if it is more than 30 seconds ahead or behind
+    interval: 15s
+    input_series:
+      - series: 'tributary_cluster_edge_clock_offset_seconds{instance="core-1:8888", edge="edge-1"}'
+        values: -300x20
+      - series: 'tributary_cluster_edge_clock_offset_seconds{instance="core-2:8888", edge="edge-2"}'
+        values: 86400x20
+      - series: 'tributary_cluster_edge_clock_offset_seconds{instance="core-2:8888", edge="edge-3"}'
+        values: 30x20
+    promql_expr_test:
+      - expr: sum by (edge) (ALERTS{alertname="TributaryEdgeClockWrong", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{edge="edge-1"}', value: 1 }
+          - { labels: '{edge="edge-2"}', value: 1 }
 
   - name: only the core with the wrong clock is named
     interval: 15s
