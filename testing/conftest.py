@@ -31,6 +31,7 @@ def pytest_addoption(parser):
     parser.addoption("--seed", type=int, help="the seed of randomised tests; by default a new one, which they print")
     parser.addoption("--rounds", type=int, help="the number of rounds in tests that repeat a fault")
     parser.addoption("--scale", type=int, default=1, help="multiplies the rounds and durations of the long suites")
+    parser.addoption("--shards", type=int, default=64, help="the number of shards in the suite gray")
     parser.addoption("--describe", type=Path, help="writes the selected tests and their builds to this file, as JSON")
 
 
@@ -119,3 +120,8 @@ def seed(request):
 @pytest.fixture(scope="session")
 def scale(request):
     return request.config.getoption("--scale")
+
+
+@pytest.fixture(scope="session")
+def shards(request):
+    return request.config.getoption("--shards")

@@ -13,7 +13,8 @@ grafana        the shipped dashboards, and their variables
 prometheus     a real Prometheus
 peers          the Collector, the SDKs, VictoriaMetrics and Prometheus 3
 traffic        millions of spans, with random counts
-faults         network partitions, lost responses, paused processes and full disks
+faults         network partitions, bad links, lost responses, paused and throttled processes, and full disks
+impairments    a wrong clock and a slow disk for a node that is running
 clock          another time of day for the processes of a test
 buckets        a folder, MinIO, Azurite and fake-gcs-server as the bucket of a backup
 alerts         rule groups, a real Alertmanager, and a stand-in for one

@@ -7,6 +7,7 @@ import re
 import signal
 import socket
 import threading
+import time
 from pathlib import Path
 
 from testing.harness import tools
@@ -58,13 +59,52 @@ def paused(node):
 
 
 @contextlib.contextmanager
+def throttled(node, share):
+    """Lets a node run only for this share of each second."""
+    over = threading.Event()
+
+    def throttle():
+        while not over.wait(share):
+            with paused(node):
+                time.sleep(1 - share)
+
+    throttler = threading.Thread(target=throttle)
+    throttler.start()
+    try:
+        yield
+    finally:
+        over.set()
+        throttler.join()
+
+
 def partitioned(node):
     """Drops all packets between this node and the others, while clients still reach it. Use it inside `isolated`."""
-    ports = ", ".join(re.findall(rf":(\d+) .*pid={node.process.pid},", run(["ss", "-Huanp"]).stdout))
-    chain = f"type filter hook input priority 0; udp dport {{ {ports} }} drop; udp sport {{ {ports} }} drop;"
+    ports = _udp_ports(node)
+    return _dropped(f"udp dport {ports}", f"udp sport {ports}")
+
+
+def link_broken(one, other, percent=100, both_ways=True):
+    """Drops this share of the packets from one node to the other, and of those back. Use it inside `isolated`."""
+    directions = [(one, other), (other, one)] if both_ways else [(one, other)]
+    chance = f"numgen random mod 100 < {percent}" if percent < 100 else ""
+    return _dropped(
+        *(f"udp sport {_udp_ports(source)} udp dport {_udp_ports(to)} {chance}" for source, to in directions)
+    )
+
+
+@contextlib.contextmanager
+def _dropped(*matches):
+    rules = " ".join(f"{match} drop;" for match in matches)
+    chain = f"type filter hook input priority 0; {rules}"
     run(["nft", "-f", "-"], input=f"table inet partition {{ chain input {{ {chain} }}; }}\n")
     yield
     run(["nft", "delete", "table", "inet", "partition"])
+
+
+def _udp_ports(node):
+    """The UDP ports of a node, as a set of nftables."""
+    ports = re.findall(rf":(\d+) .*pid={node.process.pid},", run(["ss", "-Huanp"]).stdout)
+    return f"{{ {', '.join(ports)} }}"
 
 
 def mount_small_disk(node, mib):

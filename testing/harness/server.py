@@ -12,6 +12,9 @@ from testing.harness import ports, processes, write_file
 from testing.harness.client import Client
 from testing.harness.waiting import DEADLINE_SECONDS
 
+# The exit codes of `ctl status`. The last one needs `--strict`.
+HEALTHY, DEGRADED, UNHEALTHY, HAS_WARNINGS = 0, 3, 4, 5
+
 
 def default_binary():
     """The binary under test, which `testing.builds` has built unless the user has named one."""
@@ -25,7 +28,7 @@ def tributary(*arguments, **options):
 
 def ctl_successes(arguments):
     """A test that only looks at the status also accepts the exit codes of a degraded or an unhealthy cluster."""
-    return (0,) if "--wait" in arguments else (0, 3, 4)
+    return (HEALTHY,) if "--wait" in arguments else (HEALTHY, DEGRADED, UNHEALTHY)
 
 
 def quick(**sections):

@@ -75,8 +75,6 @@ def test_a_shorter_retention_frees_space_on_a_full_disk(tmp_path):
             points = [(at * 1000, draw.random()) for at in range(now - 100 * DAY, now - 70 * DAY, 600)]
             message = remote_write.series({"__name__": "old", "number": str(number)}, points)
             assert remote_write.post(core, message).status == 204
-        # Without recent data, the core would suspect its clock and let nothing expire.
-        remote_write.write_samples(core, [({"__name__": "recent"}, now - DAY, 1.0)])
         core.await_total("count(last_over_time(old[101d]))", 20)
         assert checkpoint(core)
         before = table_bytes(core)

@@ -120,6 +120,7 @@ class Core(Server):
     def traffic(self, speed):
         """Starts the nodes, and sends the missing spans. Those of the present follow until the block ends."""
         self.restart()
+        self.ctl("clock", "confirm")  # Kept data would otherwise expire as of the run that has left it.
         self.start_edges()
         announce(f"Sending {self.now() - self.sent_until():.0f} seconds of spans; the log is {self.log}")
         command, log = self.sender_command(f"--speed={speed}"), self.directory / "sender.log"

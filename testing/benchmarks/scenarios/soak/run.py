@@ -67,6 +67,7 @@ class Run(contextlib.ExitStack):
         cluster.start()
         first.flags = ()
         cluster.settle()
+        first.ctl("clock", "confirm")  # Kept data would otherwise expire as of the run that has left it.
         first.ctl("backup", "create")
         cluster.apply_tenant("default", tail_sampling=SAMPLING)
         cluster.await_tenant_registry()

@@ -5,12 +5,8 @@ import re
 from testing.harness import otlp
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
-from testing.harness.server import quick, tributary
+from testing.harness.server import DEGRADED, HEALTHY, UNHEALTHY, quick, tributary
 from testing.harness.waiting import eventually
-
-HEALTHY = 0
-DEGRADED = 3
-UNHEALTHY = 4
 
 
 def test_one_survivor_becomes_a_cluster_and_says_what_it_may_lack(tmp_path):
