@@ -1,5 +1,7 @@
 //! Whether cores and shards work, according to the cluster status.
 
+use std::collections::BTreeSet;
+
 use tributary_admin_proto::{ShardStatus, StatusResponse};
 use tributary_metadata::{ClusterMetadata, Placement, RaftGroupId, id_text, is_quorum};
 use tributary_raft::Cluster;
@@ -34,10 +36,10 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
 /// counts too.
 pub(crate) fn has_quorum(group: &ShardStatus, metadata: &ClusterMetadata) -> bool {
     let placement = metadata.placements.get(&RaftGroupId(group.shard));
-    !group.leader.is_empty() || placement.is_none_or(|placement| have_quorum(placement, group))
+    !group.leader.is_empty() || placement.is_none_or(|known| have_quorum(&known.voters, group))
 }
 
-/// A Raft group in which a core votes, and whose working replicas form no quorum.
+/// A Raft group in which a core may vote, and whose working replicas form no quorum.
 pub(crate) fn group_that_needs<'a>(
     core: u64,
     status: &'a StatusResponse,
@@ -45,11 +47,26 @@ pub(crate) fn group_that_needs<'a>(
 ) -> Option<&'a ShardStatus> {
     status.raft_groups().find(|group| {
         let placement = metadata.placements.get(&RaftGroupId(group.shard));
-        placement.is_some_and(|known| known.voters.contains(&core) && !have_quorum(known, group))
+        placement.is_some_and(|known| is_needed(core, known, group))
     })
 }
 
-fn have_quorum(Placement { voters, .. }: &Placement, group: &ShardStatus) -> bool {
+fn is_needed(
+    core: u64,
+    Placement { voters, learners, .. }: &Placement,
+    group: &ShardStatus,
+) -> bool {
+    if !have_quorum(voters, group) {
+        return voters.contains(&core);
+    }
+    // A learner may have become a voter since the placement was reported. That would explain why
+    // the known voters have no leader.
+    group.leader.is_empty()
+        && learners.contains(&core)
+        && !have_quorum(&(voters | &[core].into()), group)
+}
+
+fn have_quorum(voters: &BTreeSet<u64>, group: &ShardStatus) -> bool {
     is_quorum(voters, |core| {
         let mut replicas = group.replicas.iter();
         replicas.any(|replica| replica.node == id_text(core) && replica.failure.is_empty())
@@ -90,4 +107,22 @@ pub(crate) fn best_survivor(cluster: &Cluster, status: &StatusResponse) -> Optio
     let membership = cluster.membership();
     let cores = membership.cores.keys().copied().filter(|id| !membership.is_lost(*id));
     furthest_replica(status.metadata.as_ref()?, cores)
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_admin_proto::ReplicaStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_dead_learner_is_needed_if_it_may_have_become_the_second_voter() {
+        let placement =
+            Placement { voters: [1].into(), learners: [2, 3].into(), ..Placement::default() };
+        let replica = |core| ReplicaStatus { node: id_text(core), ..ReplicaStatus::default() };
+        let group = ShardStatus { replicas: vec![replica(1), replica(3)], ..Default::default() };
+        assert!(is_needed(2, &placement, &group));
+        assert!(!is_needed(4, &placement, &group));
+        assert!(!is_needed(2, &placement, &ShardStatus { leader: id_text(1), ..group }));
+    }
 }
