@@ -13,6 +13,8 @@ pub(crate) struct DestructiveFaults {
     pub(crate) has_rebuilt_shards: bool,
     /// Whether most cores of a cluster without a backup were lost.
     pub(crate) has_lost_unsaved_data: bool,
+    /// Whether a core has gone back to a snapshot, and with it the journal of its built-in edge.
+    pub(crate) has_reverted_core: bool,
 }
 
 impl DestructiveFaults {

@@ -140,6 +140,7 @@ impl Cores {
         let machine = &core.machine;
         self.surroundings.trace.fault(format_args!("{} is reverted to a snapshot", machine.name));
         self.surroundings.observed.raft.forget(snapshot.core);
+        self.surroundings.observed.destructive_faults().has_reverted_core = true;
         machine.lose_power();
         machine.disk.memory.copy_from(&snapshot.disk);
         machine.come_up();

@@ -40,6 +40,8 @@ pub(crate) struct Observed {
 pub(crate) struct Promise {
     timeline: Timeline,
     last_batch: u64,
+    /// It is below `last_batch` while an edge repeats batches after a crash.
+    latest_answered: u64,
     is_closed: bool,
     has_watermark: bool,
 }
@@ -59,7 +61,7 @@ pub(crate) struct Exchange<'a> {
 struct Inner {
     promises: BTreeMap<(ProducerId, ShardId), Promise>,
     counted: BTreeSet<(ShardId, ProducerId, Seq)>,
-    last_new_batch_ms: i64,
+    last_progress_ms: i64,
     /// The content of the batches that each shard has acknowledged.
     acked: BTreeMap<ShardId, (Tally, HeldMetrics)>,
     /// The labels of the acknowledged batches, to which later ones may refer.
@@ -140,9 +142,9 @@ impl Observed {
         self.inner.lock().acked.get(&shard).cloned().unwrap_or_default()
     }
 
-    /// When a shard has last acknowledged a batch that it lacked in its timeline.
-    pub(crate) fn last_new_batch_ms(&self) -> i64 {
-        self.inner.lock().last_new_batch_ms
+    /// When a shard has last acknowledged another batch of a producer than the time before.
+    pub(crate) fn last_progress_ms(&self) -> i64 {
+        self.inner.lock().last_progress_ms
     }
 
     pub(crate) fn report(&self, violation: Violation) {
@@ -172,7 +174,9 @@ impl Inner {
         let ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) = message else { return };
         if is_latest && seq.0 > promise.last_batch {
             promise.last_batch = seq.0;
-            self.last_new_batch_ms = now_ms();
+        }
+        if is_latest && std::mem::replace(&mut promise.latest_answered, seq.0) != seq.0 {
+            self.last_progress_ms = now_ms();
         }
         if self.counted.insert((shard, producer, *seq)) {
             let content = self.decoder.decode(payload);

@@ -165,7 +165,8 @@ impl Probe<'_> {
         format!("sum(llm_traces_span_metrics_calls_total{{service_name=~\"{}-.*\"}})", self.name)
     }
 
-    /// Asks a core for the present, as it sees it. A warning counts as an error.
+    /// Asks a core for the present, as it sees it. A warning counts as an error, unless it is about
+    /// what the built-in edge of a reverted core has lost.
     async fn total_at(&self, core: &CoreNode) -> Result<usize, String> {
         let query = self.query();
         let asked = core.machine.call(|core| async move {
@@ -176,8 +177,10 @@ impl Probe<'_> {
         });
         let answer = timeout(QUERY_TIMEOUT, asked).await.ok().flatten().ok_or("no response")?;
         let answer = answer.map_err(|error| error.to_string())?;
+        let may_lose = self.cores.surroundings.observed.destructive_faults().has_reverted_core;
+        let is_expected = |warning: &String| may_lose && warning.contains("recorded this as loss");
         match answer.value {
-            Value::Vector(samples) if answer.warnings.is_empty() => {
+            Value::Vector(samples) if answer.warnings.iter().all(is_expected) => {
                 Ok(samples.iter().map(|sample| sample.value as usize).sum())
             }
             _ => Err(format!("{:?}", answer.warnings)),

@@ -32,7 +32,10 @@ pub(super) async fn a_reverted_core_cannot_undo_a_change(cores: &Cores) {
     third.start().await;
     cores.await_status(|status| status.cores.iter().any(|core| core.is_reverted)).await;
     sleep(Duration::from_secs(20)).await;
-    assert!(third.leaders().iter().all(Option::is_none), "the reverted core has voted");
+    let status = cores.status().await.expect("two cores run");
+    for group in status.raft_groups() {
+        assert_eq!(group.leader, "", "the reverted core has voted: {group:?}");
+    }
 
     first.start().await;
     cores.agree_on(6).await;

@@ -35,7 +35,7 @@ pub(crate) async fn heals(
     loop {
         let Some(missing) = missing(core, healed) else { return Ok(began.elapsed()) };
         // A shard takes one batch of an edge at a time, so a distant edge's backlog takes minutes.
-        let since_ms = healed.flushed_at_ms.max(observed.last_new_batch_ms());
+        let since_ms = healed.flushed_at_ms.max(observed.last_progress_ms());
         if began.elapsed() > BOUND && now_ms() > since_ms + BOUND.as_millis() as i64 {
             return violated("all heals", format!("after {:?} {missing}", began.elapsed()));
         }
