@@ -128,8 +128,7 @@ impl AdminArgs {
                 Err(error) => Some((position, error.code() == Code::Unauthenticated)),
             }
         };
-        let mut probes: FuturesUnordered<_> =
-            self.addresses().enumerate().map(|of| probe(of)).collect();
+        let mut probes: FuturesUnordered<_> = self.addresses().enumerate().map(probe).collect();
         let choose = async {
             while let Some(probed) = probes.next().await {
                 let Some((position, is_fit)) = probed else { continue };

@@ -259,6 +259,19 @@ pub(crate) async fn answer_vote(
     })
 }
 
+/// Rejects a candidate without asking openraft. `last` is this member's last entry.
+pub(crate) async fn refuse_vote(
+    raft: &Raft,
+    last: Option<LogId>,
+) -> Result<RequestVoteResponse, ReplicationError> {
+    let vote = raft.with_raft_state(|state| *state.vote_ref()).await;
+    Ok(RequestVoteResponse {
+        vote: Some(vote_to_wire(&vote.map_err(ReplicationError::raft)?)),
+        is_granted: false,
+        last: last.map(id_to_wire),
+    })
+}
+
 /// Whether a member has all committed entries once it has taken those of this request.
 fn reaches_commit(append: &AppendEntries) -> bool {
     let entries = |last: Option<EntryId>| last.map_or(0, |last| last.index + 1);

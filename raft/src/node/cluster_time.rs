@@ -2,6 +2,7 @@
 
 use tributary_runtime::{Clock, MAX_CLOCK_OFFSET_MS};
 
+use crate::node::peer_report::PeerReport;
 use crate::node::raft_node::RaftNode;
 
 impl RaftNode {
@@ -19,7 +20,7 @@ impl RaftNode {
         let agreed_ms = median_of_agreeing(clocks, self.quorum(), now_ms);
         // A core that has just started has no earlier agreement to go on from, but another one may.
         let inherited_ms = || {
-            let of_others = reports.iter().find_map(|report| report.cluster_ms_now());
+            let of_others = reports.iter().find_map(PeerReport::cluster_ms_now);
             of_others.filter(|_| !self.clock.is_set())
         };
         if let Some(time_ms) = agreed_ms.or_else(inherited_ms) {

@@ -305,6 +305,8 @@ impl RaftNode {
             return None;
         }
         let now_ms = self.clock.now_ms();
+        // This comes first, since the time that has passed counts only until another clock is adopted.
+        self.deletion_clock.advance(now_ms);
         for vouched_ms in self.reports().iter().filter_map(|report| report.deletion_ms) {
             self.deletion_clock.trust(vouched_ms.min(now_ms));
         }

@@ -5,8 +5,6 @@
 //! reject it while they hear a leader. So a core that comes back after a pause or a network
 //! partition does not depose the leader.
 
-use std::time::Duration;
-
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -19,9 +17,6 @@ use crate::error::ReplicationError;
 use crate::replication::leaderships::Leadership;
 use crate::replication::raft_group::RaftGroup;
 
-/// How long a slow leader waits for the entries that it has under way, before it transfers its
-/// leadership.
-const SLOW_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// After a revert, a core lets all others call an election first, since they may have more entries.
 const REVERTED_RANK: u32 = 6;
 
@@ -101,7 +96,7 @@ impl RaftGroup {
     }
 
     /// Makes `successor` the leader. Proposals wait meanwhile, but no longer than an election would
-    /// take, unless this core is slow.
+    /// take. If this core is slow and that time is not enough, it steps down without a successor.
     pub(super) async fn transfer_leadership(
         &self,
         Leadership { instance, vote, .. }: &Leadership,
@@ -121,9 +116,14 @@ impl RaftGroup {
             });
             has_all.await.ok().map(|_| permit)
         };
-        let patience = if self.node.is_avoided(self.node.id) { SLOW_LEADER_TIMEOUT } else { limit };
-        let permit =
-            timeout(patience, ready).await.ok().flatten().ok_or(ReplicationError::SlowSuccessor)?;
+        let Some(permit) = timeout(limit, ready).await.ok().flatten() else {
+            if self.node.is_avoided(self.node.id) {
+                // The queue of proposals may never get shorter. The runner starts openraft again as
+                // a follower, and the others elect a leader.
+                let _ = instance.raft.shutdown().await;
+            }
+            return Err(ReplicationError::SlowSuccessor);
+        };
         let instance = instance.clone();
         let vote = *vote;
         if instance.leading_vote() != Some(vote) || *self.leaders_vote.borrow() > Some(vote) {
@@ -156,8 +156,7 @@ impl RaftGroup {
     ) -> Result<RequestVoteResponse, ReplicationError> {
         let instance = self.instance_for(required_vote(request.vote)?)?;
         if !self.node.has_heard_witnesses() {
-            let vote = Some(Default::default());
-            return Ok(RequestVoteResponse { vote, is_granted: false, last: None });
+            return network::refuse_vote(&instance.raft, instance.log.last()).await;
         }
         if request.is_pre_vote {
             // The candidate and this core have got their last heartbeats at slightly different

@@ -123,9 +123,14 @@ impl StateChange {
             Decision::Ack(ack) => return Ok(ack),
             Decision::Apply(next) => next,
         };
-        // A watermark in the future is from a cluster time that was wrong. Only such a one goes back.
-        if next.watermark_ms > received_ms.saturating_add(MAX_AHEAD_MS) {
-            next.watermark_ms = message.watermark_ms().unwrap_or(next.watermark_ms);
+        // The clocks of the edge and the cores were far ahead, and have been corrected. A watermark
+        // at which the producer would expire is from a clock that is wrong now.
+        if let ProducerMessage::Watermark { watermark_ms, .. } = *message
+            && (i64::MIN + 1..next.watermark_ms.saturating_sub(MAX_AHEAD_MS))
+                .contains(&watermark_ms)
+            && !self.is_expired(context, message)
+        {
+            next.watermark_ms = watermark_ms;
         }
         let dropped_before = self.dropped_samples();
         let read = match message {
