@@ -35,9 +35,10 @@ def post(client, message, port=API, path="/api/v1/write"):
     return client.request(port, "POST", path, block, {"Content-Type": PROTOBUF, "Content-Encoding": "snappy"})
 
 
-def write_samples(client, samples):
+def write_samples(client, samples, port=API):
     """Sends samples that are given as (labels, seconds, value), and asserts that they are accepted."""
-    reply = post(client, b"".join(series(labels, [(round(at * 1000), value)]) for labels, at, value in samples))
+    message = b"".join(series(labels, [(round(at * 1000), value)]) for labels, at, value in samples)
+    reply = post(client, message, port)
     assert reply.status == 204, f"the samples were refused: {reply}"
 
 

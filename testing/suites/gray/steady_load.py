@@ -3,7 +3,7 @@
 import itertools
 import time
 
-from testing.harness import otlp
+from testing.harness import otlp, ports
 from testing.harness.client import CALLS
 from testing.harness.probe import Probe
 from testing.harness.remote_write import write_samples
@@ -36,7 +36,8 @@ class SteadyLoad:
             probe.stop()
 
     def await_first_data(self):
-        eventually(lambda: self.spans.answers and self.samples.answers)
+        eventually(lambda: self.sender.failures or (self.spans.answers and self.samples.answers))
+        assert self.sender.failures == []
 
     def assert_exact_totals(self, cores):
         """Call this after the load has ended. It stops the edge, so that nothing can be counted again later."""
@@ -52,7 +53,8 @@ class SteadyLoad:
         now = time.time()
         self.sent_at.append(now)
         otlp.send(self.edge, [otlp.Span("shop", name, time.time_ns()) for name in OPERATIONS], otlp.PROTOBUF)
-        write_samples(self.edge, [({"__name__": "shop_up", "operation": name}, now, 1) for name in OPERATIONS])
+        samples = [({"__name__": "shop_up", "operation": name}, now, 1) for name in OPERATIONS]
+        write_samples(self.edge, samples, ports.OTLP_HTTP)
 
 
 class Reader:

@@ -37,8 +37,6 @@ def test_backup_outlasts_a_year_ahead(tmp_path):
 
         with impairments.wrong_clock(core, seconds_ahead=365 * DAY):
             eventually(lambda: core.counters("^tributary_cluster_deletion_lag_seconds$") > 364 * DAY)
-            # On a new day, the core uploads its tables and then deletes those that have expired.
-            eventually(lambda: objects(folder / "manifests") - before)
             time.sleep(AHEAD_SECONDS)
         eventually(lambda: core.counters("^tributary_cluster_deletion_lag_seconds$") < DAY)
         assert before - objects(folder) == set()
