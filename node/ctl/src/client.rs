@@ -151,7 +151,11 @@ impl AdminArgs {
     }
 
     pub(crate) async fn connect(&self) -> Result<Channel> {
-        self.connect_to(self.address()).await
+        let connected = self.connect_to(self.address()).await;
+        if self.addresses().count() == 1 {
+            return connected;
+        }
+        connected.with_context(|| format!("none of the cores at {} can be reached", self.address))
     }
 
     async fn connect_to(&self, address: &str) -> Result<Channel> {
@@ -170,7 +174,7 @@ impl AdminArgs {
     ) -> Result<A> {
         let address = self.address();
         let answer = timeout(RESPONSE_TIMEOUT, call).await;
-        let answer = answer.map_err(|_| anyhow!("the core at {address} does not answer: it may still be waiting for its cluster, as its log would say"))?;
+        let answer = answer.map_err(|_| anyhow!("the core at {address} does not answer: it may hang, or still be waiting for its cluster, as its log would say. Try another core with --address"))?;
         answer.map(Response::into_inner).map_err(|status| match status.code() {
             Code::Cancelled | Code::Unknown | Code::Internal if status.metadata().is_empty() => anyhow!(
                 "{address} needs TLS, is not an admin port, or its core has just exited: --data names the data folder of a core on this \

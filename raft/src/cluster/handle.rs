@@ -299,6 +299,11 @@ impl Cluster {
         self.node.reaches_half_of_cores()
     }
 
+    /// How long ago this process has learnt that its data folder went back in time, if it has.
+    pub fn since_revert(&self) -> Option<Duration> {
+        self.node.progress.since_revert()
+    }
+
     /// Whether this core is slow, and another one that is up is not.
     pub fn should_shed_work(&self) -> bool {
         let can_take_over = |core: &u64| self.is_up(*core) && !self.node.is_avoided(*core);

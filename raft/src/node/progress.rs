@@ -94,7 +94,11 @@ impl Progress {
     }
 
     pub(crate) fn was_reverted_lately(&self) -> bool {
-        self.noticed_at.lock().is_some_and(|at| at.elapsed() < REPORT_FOR)
+        self.since_revert().is_some_and(|since| since < REPORT_FOR)
+    }
+
+    pub(crate) fn since_revert(&self) -> Option<Duration> {
+        self.noticed_at.lock().map(|at| at.elapsed())
     }
 
     /// The timeline in which a replica has become stale, if it has.

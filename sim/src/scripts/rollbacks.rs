@@ -41,6 +41,8 @@ pub(super) async fn a_reverted_core_cannot_undo_a_change(cores: &Cores) {
     cores.agree_on(6).await;
     until(|| cores.in_use().all(|core| has_tenant(core, "shop"))).await;
     cores.await_status(|status| status.health().level == HealthLevel::Healthy).await;
+    let tells_of_it = |warning: &String| warning.contains("find out what has reverted the disk");
+    cores.await_status(|status| status.warnings.iter().any(tells_of_it)).await;
 }
 
 /// Snapshots of several machines are not taken at the same moment, so each core may have seen a

@@ -25,7 +25,7 @@ use tributary_store::{EntryId, ShardFailure};
 use super::backup::{backup_status, backup_warnings};
 use super::divergence::Divergence;
 use super::edge_reports::EdgeReports;
-use super::gray_failures::gray_failure_warnings;
+use super::gray_failures::{about_past_revert, gray_failure_warnings};
 use super::readiness::{is_heard, reason_not_ready};
 use super::warnings::warnings;
 use crate::disk::DiskMonitor;
@@ -181,6 +181,7 @@ impl ClusterStatus {
                 .into_iter()
                 .map(|edge| EdgeStatus { core: name.clone(), ..edge })
                 .collect(),
+            warnings: Vec::from_iter(about_past_revert(&self.cluster)),
             ..StatusResponse::default()
         }
     }
@@ -263,6 +264,8 @@ impl ClusterStatus {
         status.warnings = warnings(&self.cluster, &status);
         let diverged = self.divergence.cores();
         status.warnings.extend(gray_failure_warnings(&self.cluster, &status, &diverged));
+        let first_hand = reports.into_values().flatten().flat_map(|report| report.warnings);
+        status.warnings.extend(first_hand);
         status.warnings.extend(backup_warnings(&meta, self.cluster.now_ms(), &status.cores));
         status
     }

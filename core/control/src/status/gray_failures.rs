@@ -2,6 +2,7 @@
 //! delivery of alerts. Each names the part, and says what to do.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tributary_admin_proto::json::name;
 use tributary_admin_proto::{CoreStatus, StatusResponse};
@@ -15,6 +16,8 @@ use super::metrics::edge_lags_ms;
 const MAX_EDGE_LAG_MS: i64 = 120_000;
 /// Data expires by whole days, so a smaller lag of the deletion clock hardly matters.
 const MAX_DELETION_LAG_MS: i64 = DAY_MS;
+/// How long the status tells of a reverted disk, as the alert `TributaryCoreReverted` does.
+const REVERT_WARNING: Duration = Duration::from_secs(15 * 60);
 /// The most edges that one warning names.
 const MAX_NAMED_EDGES: usize = 5;
 
@@ -47,6 +50,17 @@ pub(super) fn gray_failure_warnings(
     warnings
 }
 
+/// Small replicas are copied within seconds, so this core tells of its revert for a while longer.
+pub(super) fn about_past_revert(cluster: &Cluster) -> Option<String> {
+    let since = cluster.since_revert().filter(|since| *since < REVERT_WARNING)?;
+    let is_copied = !cluster.condition_of(cluster.id())?.is_reverted;
+    is_copied.then(|| format!(
+        "{} was started from an earlier state of its disk {} s ago, and its replicas have been copied again: find out what has reverted the disk",
+        cluster.membership().name(cluster.id()),
+        since.as_secs()
+    ))
+}
+
 fn about_link((one, other, relay): (&str, &str, Option<&str>)) -> String {
     let detour = relay.map_or("no core can relay".into(), |relay| format!("{relay} relays"));
     format!(
@@ -58,13 +72,18 @@ fn about_slowness(core: &CoreStatus) -> Option<String> {
     let advice = match core.slow_cause.as_str() {
         "" => return None,
         "disk" => &format!(
-            "writes to its disk take {} ms: check the disk's errors and its limit of IOPS, or replace it",
+            "writes to its disk take {} ms now, and if they stay slow, check the disk's errors and its limit of IOPS, or replace it",
             core.disk_latency_us.unwrap_or(0) / 1000
         ),
-        "cpu" => "it waits for a processor: check its CPU limit, swapping and other processes",
-        _ => "all its links are slow or lose packets: check its network interface",
+        "cpu" => {
+            "it has waited for a processor, so check its CPU limit, swapping and other processes"
+        }
+        _ => "all its links were slow or lost packets, so check its network interface",
     };
-    Some(format!("{} has given its leaderships and edges to the others, since {advice}", core.name))
+    Some(format!(
+        "{} leaves its leaderships and edges to the others until it has been fast for a while: {advice}",
+        core.name
+    ))
 }
 
 fn about_clock(core: &CoreStatus) -> Option<String> {
