@@ -1,10 +1,11 @@
-//! A clock that was ahead has moved the watermark ahead, and the watermark never goes back. Spans
-//! that come after that are late, but still count.
+//! A clock that was ahead has moved the watermark ahead. After a small step the shards keep that
+//! watermark, and after a large one it returns to the present. All spans count in either case.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_edge::Options;
+use tributary_runtime::Clock;
 
 use crate::kit::world::{FLUSHED, World};
 
@@ -16,14 +17,15 @@ fn options() -> Options {
     Options { segment_bytes: SEGMENT_BYTES, group_idle, ..Options::default() }
 }
 
-/// Sends for five minutes while the clock is behind the watermark.
+/// Sends for five minutes after the clock was set back by a day.
 async fn goes_on(world: &World, mut sent: u64) {
-    let watermark_ms = world.core.complete_to_ms();
+    sleep(FLUSHED).await;
     for number in 0..60 {
         world.send(&format!("late {number}")).await.expect("there is capacity");
         sent += 1;
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(world.core.complete_to_ms(), watermark_ms, "the watermark stays");
+        let lag_ms = world.clock.now_ms() - world.core.complete_to_ms();
+        assert!((0..FLUSHED.as_millis() as i64).contains(&lag_ms), "the lag is {lag_ms} ms");
     }
     sleep(FLUSHED).await;
     assert_eq!(world.counted().await, sent);

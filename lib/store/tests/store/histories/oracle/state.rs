@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tributary_model::MAX_AHEAD_MS;
 use tributary_proto::{Ack, Digest, ProducerId, ProducerMessage, Seq};
 use tributary_store::{DeleteId, RetentionCutoffs, SetRetention, ShardCommand};
 
@@ -124,6 +125,7 @@ impl State {
             ProducerMessage::Exemplars { .. } => (*proposal.says).clone(),
             _ => Plain::default(),
         };
+        let is_forgotten = self.is_forgotten(entry);
         let producer = self.producers.entry(entry.producer()).or_default();
         let promised_ms = match entry {
             ProducerMessage::Batch(batch) => {
@@ -131,7 +133,15 @@ impl State {
                 producer.digests.insert(batch.seq.0, batch.digest);
                 Some(batch.watermark_ms)
             }
-            ProducerMessage::Watermark { watermark_ms, .. } => Some(*watermark_ms),
+            ProducerMessage::Watermark { watermark_ms, .. } => {
+                // Only a watermark without a batch goes back, and only after a large step of a clock.
+                if *watermark_ms > i64::MIN && !is_forgotten {
+                    producer
+                        .promised_ms
+                        .take_if(|known_ms| *known_ms > watermark_ms + MAX_AHEAD_MS);
+                }
+                Some(*watermark_ms)
+            }
             ProducerMessage::Exemplars { .. } | ProducerMessage::Gap { .. } => None,
             ProducerMessage::Close { .. } => {
                 producer.is_closed = true;
