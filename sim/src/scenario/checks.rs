@@ -22,8 +22,8 @@ use crate::random::{between, one_in, pause};
 const AFTERMATH: Duration = Duration::from_secs(5);
 /// How long after a restore the rules and their alert are checked again, and then for how long.
 const RULES_PERIOD_MS: i64 = 20_000;
-/// From this latency on, the queries of a rule group can take longer than its interval of 2 s.
-const SLOW_RULES_LATENCY: Duration = Duration::from_millis(100);
+/// From this latency on, the queries of a rule group can take half of its interval of 2 s.
+const SLOW_RULES_LATENCY: Duration = Duration::from_millis(50);
 
 impl World {
     /// Checks that the cluster heals by itself. Only then do nodes restart, since a restart would

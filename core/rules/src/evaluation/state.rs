@@ -40,7 +40,7 @@ pub struct Gap {
 }
 
 impl Gap {
-    pub const TOO_SLOW: &str = "the rule group takes longer than its interval";
+    pub const TOO_SLOW: &str = "the rule group is too slow for its interval";
 }
 
 impl GroupState {

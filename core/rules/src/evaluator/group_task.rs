@@ -18,6 +18,7 @@ use super::context::{Context, POLL_INTERVAL, Position};
 use super::incidents::link_slo_alerts;
 use super::metrics::GroupMetrics;
 use super::notification::take_due;
+use super::pace::Pace;
 use super::readiness::{Absent, PATIENCE_MS};
 use super::role::{Deposed, RoleCheck};
 use crate::cluster::backfill::{Backfill, RuleFilter};
@@ -38,8 +39,6 @@ const RUN_TIMESTAMPS: usize = 20;
 const CATCH_UP_MS: i64 = 3_600_000;
 /// How far back that backfill goes. A longer gap is more likely a jump of the clock than an outage.
 const MAX_BACKFILL_MS: i64 = 31 * DAY_MS;
-/// A rule group leaves out timestamps once so many in a row took longer than its interval.
-const SLOW_EVALUATIONS: u32 = 3;
 /// The size of a rule group's state after compression, in bytes.
 const MAX_STATE_BYTES: usize = 2 << 20;
 /// The time for which stored results are still read from memory. After it, a replica either has
@@ -59,7 +58,7 @@ pub(super) struct GroupTask {
     /// The samples of earlier runs, with the time at which they were stored.
     recent: Vec<(Instant, Arc<Results>)>,
     absent: Absent,
-    slow_evaluations: u32,
+    pace: Pace,
     /// Documents that are saved with the next state.
     unsaved: DocumentChanges,
     /// When the task began. A new rule group begins with the timestamp before.
@@ -87,7 +86,7 @@ impl GroupTask {
             results: Default::default(),
             recent: Default::default(),
             absent: Default::default(),
-            slow_evaluations: 0,
+            pace: Pace::default(),
             unsaved: Default::default(),
         };
         task.return_from_the_future();
@@ -200,7 +199,10 @@ impl GroupTask {
                 last_ms,
             );
         }
-        let is_too_slow = self.skip_if_too_slow();
+        let is_too_slow = self.pace.end_run(has_caught_up);
+        if is_too_slow {
+            self.skip_due_timestamps();
+        }
         let mut states = std::mem::take(&mut self.unsaved);
         states.insert(self.scheduled.key.clone(), Some(self.packed_state()));
         let span = debug_span!(target: "tributary::rules", "save_state");
@@ -311,8 +313,8 @@ impl GroupTask {
 
         let state = &mut self.evaluation.state;
         state.lacks_shards_since_ms = since_ms;
-        let is_slow = f64::from(state.seconds) * 1000.0 > group.interval_ms as f64;
-        self.slow_evaluations = if is_slow { self.slow_evaluations + 1 } else { 0 };
+        let interval = Duration::from_millis(group.interval_ms as u64);
+        self.pace.note_evaluation(Duration::from_secs_f32(state.seconds), interval);
         context.metrics.evaluations.add(group.rules.len() as u64);
         let mut reason = absent.reason();
         for rule in &group.rules {
@@ -384,20 +386,17 @@ impl GroupTask {
         }
     }
 
-    /// Leaves out all timestamps that are due but the latest, if the rule group would lag more
-    /// after each.
-    fn skip_if_too_slow(&mut self) -> bool {
+    /// Leaves out all timestamps that are due but the latest.
+    fn skip_due_timestamps(&mut self) {
         let group = self.scheduled.group.clone();
         let from_ms = self.next_ms();
         let to_ms =
             group.timestamp_at(self.context.now_ms() - group.query_offset_ms) - group.interval_ms;
-        let is_too_slow = self.slow_evaluations >= SLOW_EVALUATIONS;
-        if is_too_slow && from_ms <= to_ms {
+        if from_ms <= to_ms {
             self.evaluation.state.evaluated_ms = Some(to_ms);
             self.context.metrics.missed.add(((to_ms - from_ms) / group.interval_ms + 1) as u64);
             self.add_gap(from_ms, to_ms, Gap::TOO_SLOW.into());
         }
-        is_too_slow
     }
 
     fn add_gap(&mut self, from_ms: i64, to_ms: i64, reason: String) {

@@ -10,6 +10,7 @@ mod lost_edges;
 pub(crate) mod metrics;
 mod notification;
 mod objectives;
+mod pace;
 mod readiness;
 pub(crate) mod remote_write;
 mod role;
