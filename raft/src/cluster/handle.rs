@@ -304,7 +304,7 @@ impl Cluster {
         self.node.progress.since_revert()
     }
 
-    /// Whether this core is slow, and another one that is up is not.
+    /// Whether this core is slow or has an unreliable network, and another one that is up is well.
     pub fn should_shed_work(&self) -> bool {
         let can_take_over = |core: &u64| self.is_up(*core) && !self.node.is_avoided(*core);
         self.node.is_avoided(self.id()) && self.other_cores().iter().any(can_take_over)

@@ -85,8 +85,13 @@ impl LinkHealth {
         self.lossy_at.is_some()
     }
 
+    /// Whether the link has lately lost many packets, or was interrupted several times.
+    pub(super) fn is_unreliable(&self) -> bool {
+        self.is_lossy() || self.interruptions.len() >= MAX_INTERRUPTIONS
+    }
+
     pub(super) fn is_good(&self) -> bool {
-        !self.is_silent && !self.is_lossy() && self.interruptions.len() < MAX_INTERRUPTIONS
+        !self.is_silent && !self.is_unreliable()
     }
 }
 

@@ -279,11 +279,21 @@ impl RaftNode {
         2 * heard.count() >= membership.staying().count()
     }
 
+    /// Whether more than half of the staying cores are behind unreliable links. No relay helps then,
+    /// and this core would keep winning and losing its leaderships.
+    pub(crate) fn has_unreliable_network(&self) -> bool {
+        let membership = self.membership();
+        let is_unreliable = |core| self.peer(core).is_ok_and(|peer| peer.has_unreliable_link());
+        let unreliable = membership.staying().filter(|(core, _)| is_unreliable(*core));
+        2 * unreliable.count() > membership.staying().count()
+    }
+
     /// Whether a core should have no work that another one can do: it has last said that it is slow,
-    /// or that it does not reach the others.
+    /// or that it does not reach the others reliably.
     pub(crate) fn is_avoided(&self, core: u64) -> bool {
         if core == self.id {
-            return self.slowness.lock().cause() != SlowCause::None;
+            let is_slow = self.slowness.lock().cause() != SlowCause::None;
+            return is_slow || self.has_unreliable_network();
         }
         let report = self.peer(core).ok().and_then(|peer| peer.report());
         report.is_some_and(|report| report.slow_cause != SlowCause::None || report.is_cut_off)

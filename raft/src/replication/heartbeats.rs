@@ -157,7 +157,7 @@ impl RaftGroups {
             deletion_ms: node.deletion_clock.trusted_ms(),
             latencies,
             slow_cause,
-            is_cut_off: !node.reaches_half_of_cores(),
+            is_cut_off: !node.reaches_half_of_cores() || node.has_unreliable_network(),
             good_links: node.peers().into_iter().filter_map(good_link).collect(),
             mark: node.progress.mark(),
             seen_mark: node.progress.seen_of(heartbeat.node),

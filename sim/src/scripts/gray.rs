@@ -31,6 +31,21 @@ pub(super) async fn a_third_core_relays_around_a_broken_link(cores: &Cores) {
     cores.await_status(|status| status.health().level == HealthLevel::Healthy).await;
 }
 
+pub(super) async fn a_core_whose_links_all_lose_packets_gives_up_its_work(cores: &Cores) {
+    let edges = [EdgeNode::start(1, "north", cores).await];
+    let sick = cores.core_of(&edges[0]).await;
+    assert!(sick.leaders().contains(&Some(sick.id())));
+    let stays_without_work = async {
+        for _ in 0..30 {
+            assert!(!sick.leaders().contains(&Some(sick.id())));
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+    stays_live(cores, &edges, sick, &[LastingFault::LOSSY_NETWORK], stays_without_work)
+        .await
+        .expect("it is live");
+}
+
 pub(super) async fn a_core_with_a_slow_disk_gives_up_its_work_and_gets_it_back(cores: &Cores) {
     let edges = [EdgeNode::start(1, "north", cores).await];
     let sick = cores.core_of(&edges[0]).await;

@@ -360,7 +360,7 @@ impl EdgeService<'_> {
         } else if cluster.should_shed_work()
             && self.redirects.is_redirected(&self.peer.name, Instant::now())
         {
-            "this core is much slower than the others"
+            "this core is much slower than the others, or its links to them are unreliable"
         } else {
             return Ok(());
         };
