@@ -52,32 +52,23 @@ impl Clock for ClusterClock {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
     use std::time::Duration;
 
     use super::*;
-
-    /// A clock that shows so many milliseconds.
-    struct Stopped(AtomicU64);
-
-    impl Clock for Stopped {
-        fn now_ns(&self) -> u64 {
-            self.0.load(Relaxed) * 1_000_000
-        }
-    }
+    use crate::testing::ManualClock;
 
     #[tokio::test(start_paused = true)]
     async fn the_machines_clock_counts_only_while_it_is_near_the_agreed_time() {
-        let own = Arc::new(Stopped(50_000.into()));
+        let own = Arc::new(ManualClock::at_ms(50_000));
         let clock = ClusterClock::new(own.clone());
         assert_eq!(clock.now_ms(), 50_000);
         clock.set(Some(50_400));
         assert_eq!(clock.now_ms(), 50_000);
 
-        own.0.store(900_000, Relaxed);
+        own.set_ms(900_000);
         tokio::time::advance(Duration::from_secs(10)).await;
         assert_eq!((clock.now_ms(), clock.own_ms()), (60_400, 900_000));
-        own.0.store(60_100, Relaxed);
+        own.set_ms(60_100);
         assert_eq!(clock.now_ms(), 60_100);
     }
 }

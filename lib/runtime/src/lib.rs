@@ -18,7 +18,7 @@ mod off_runtime;
 mod outcome;
 mod shutdown;
 mod task;
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 pub use backoff::Backoff;

@@ -18,6 +18,9 @@ pub fn check(mut data: &[u8]) {
         return;
     };
     assert_eq!(bulk.len(), lengths.bulk);
+    if let Some(RequestKind::Relay(relay)) = &request.kind {
+        assert!(!matches!(relay.inner(), Some(RequestKind::Relay(_))));
+    }
     if let Some(RequestKind::ProposeBundle(bundle)) = &request.kind
         && let Ok(messages) = decode_bundle(&bulk, bundle.shards.len())
     {

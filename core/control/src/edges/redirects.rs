@@ -25,7 +25,10 @@ impl Redirects {
     /// Takes note of a request, and returns whether to send the edge away.
     pub(crate) fn is_redirected(&self, edge: &PeerName, now: Instant) -> bool {
         let mut edges = self.0.lock();
-        edges.retain(|_, (_, latest)| now - *latest < LONGEST_GAP);
+        let keeps_asking = |(_, latest): &(Instant, Instant)| now - *latest < LONGEST_GAP;
+        if !edges.get(edge).is_some_and(keeps_asking) {
+            edges.retain(|_, requests| keeps_asking(requests));
+        }
         let (first, latest) = edges.entry(edge.clone()).or_insert((now, now));
         *latest = now;
         (now - *first).as_secs() % PERIOD.as_secs() < REFUSAL.as_secs()

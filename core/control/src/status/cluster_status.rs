@@ -77,7 +77,7 @@ impl ClusterStatus {
         ClusterStatus { cluster, reports, disk, rules, backup_problem, divergence: Arc::default() }
     }
 
-    /// Compares the replicas from time to time, even if nobody asks for the status.
+    /// Compares the replicas periodically, even if nobody asks for the status.
     pub(crate) async fn keep_comparing(&self) -> Infallible {
         loop {
             sleep(COMPARE_EVERY).await;
