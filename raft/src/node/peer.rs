@@ -181,14 +181,17 @@ impl Peer {
         self.faulty_since.lock().is_some_and(|since| since.elapsed() >= REPORT_FAULT_AFTER)
     }
 
+    pub(crate) fn has_good_link(&self) -> bool {
+        self.direct.lock().is_good()
+    }
+
     pub(crate) fn has_unreliable_link(&self) -> bool {
         self.direct.lock().is_unreliable()
     }
 
     /// The round trip of the direct link, if that is good enough to relay the requests of others.
     pub(crate) fn good_round_trip(&self) -> Option<Duration> {
-        let is_good = self.direct.lock().is_good();
-        self.direct_round_trip().filter(|_| is_good)
+        self.direct_round_trip().filter(|_| self.has_good_link())
     }
 
     fn direct_round_trip(&self) -> Option<Duration> {

@@ -18,6 +18,7 @@ use tributary_runtime::{Clock, ClusterClock};
 use crate::error::ReplicationError;
 use crate::node::core_links::CoreLinks;
 use crate::node::deletion_clock::DeletionClock;
+use crate::node::isolation::Isolation;
 use crate::node::node_file::NodeFile;
 use crate::node::options::CoreOptions;
 use crate::node::peer::{Peer, Traffic};
@@ -48,6 +49,7 @@ pub struct RaftNode {
     pub(crate) deletion_clock: DeletionClock,
     pub(crate) progress: Progress,
     pub(crate) slowness: Mutex<Slowness>,
+    isolation: Mutex<Isolation>,
     /// The membership that is in use, and what follows from it.
     pub(crate) topology: watch::Sender<Arc<Topology>>,
     /// The newest membership that the core has seen. It is used once it is saved.
@@ -85,6 +87,7 @@ impl RaftNode {
             deletion_clock: DeletionClock::default(),
             progress: Progress::default(),
             slowness: Mutex::default(),
+            isolation: Mutex::default(),
             topology: watch::Sender::new(Arc::new(Topology::new(membership.clone()))),
             newest_membership: watch::Sender::new(membership.clone()),
             state: watch::Sender::default(),
@@ -279,13 +282,24 @@ impl RaftNode {
         2 * heard.count() >= membership.staying().count()
     }
 
-    /// Whether more than half of the staying cores are behind unreliable links. No relay helps then,
-    /// and this core would keep winning and losing its leaderships.
+    /// Whether most cores are behind unreliable links, or this core keeps losing contact with most.
+    /// No relay helps then, and it would keep winning and losing its leaderships.
     pub(crate) fn has_unreliable_network(&self) -> bool {
+        self.holds_for_most_cores(Peer::has_unreliable_link) || self.isolation.lock().is_recurring()
+    }
+
+    /// Has to follow each new judgement of a direct link.
+    pub(crate) fn observe_isolation(&self) {
+        let is_isolated = self.holds_for_most_cores(|peer| !peer.has_good_link());
+        self.isolation.lock().observe(Instant::now(), is_isolated);
+    }
+
+    /// Whether more than half of the staying cores are peers that meet a condition.
+    fn holds_for_most_cores(&self, holds: impl Fn(&Peer) -> bool) -> bool {
         let membership = self.membership();
-        let is_unreliable = |core| self.peer(core).is_ok_and(|peer| peer.has_unreliable_link());
-        let unreliable = membership.staying().filter(|(core, _)| is_unreliable(*core));
-        2 * unreliable.count() > membership.staying().count()
+        let is_met = |core| self.peer(core).is_ok_and(|peer| holds(&peer));
+        let meeting = membership.staying().filter(|(core, _)| is_met(*core));
+        2 * meeting.count() > membership.staying().count()
     }
 
     /// Whether a core should have no work that another one can do: it has last said that it is slow,

@@ -48,6 +48,7 @@ impl RaftGroups {
             loop {
                 sleep(HEARTBEAT_INTERVAL).await;
                 peer.choose_route(self.node.election_timeout(), &self.node.peers());
+                self.node.observe_isolation();
             }
         };
         // While the heartbeats are relayed, only these requests show when the link works again.

@@ -48,8 +48,6 @@ pub(crate) enum Direction {
 impl LastingFault {
     pub(crate) const BROKEN_LINK: Self =
         LastingFault::Loss { links: Links::ToOneCore, direction: Direction::Both, percent: 100 };
-    pub(crate) const LOSSY_NETWORK: Self =
-        LastingFault::Loss { links: Links::ToAllCores, direction: Direction::Both, percent: 35 };
 
     pub(crate) fn random() -> Self {
         match between(0..7) {

@@ -16,7 +16,7 @@ pub(crate) use cores::Cores;
 pub(crate) use destination::SimDestination;
 pub(crate) use destructive_faults::DestructiveFaults;
 pub(crate) use edge::{EdgeNode, GRACE, Life};
-pub(crate) use lasting_fault::LastingFault;
+pub(crate) use lasting_fault::{Direction, LastingFault, Links};
 pub(crate) use machine::{Exit, Machine, Outage};
 pub(crate) use surroundings::RequestFilter;
 

@@ -8,7 +8,7 @@ use tributary_model::Tenant;
 use tributary_rules::FileChange;
 
 use super::steps::{raft_group_of, until};
-use crate::cluster::{CoreNode, Cores, EdgeNode, LastingFault};
+use crate::cluster::{CoreNode, Cores, Direction, EdgeNode, LastingFault, Links};
 use crate::invariants::stays_live;
 
 pub(super) const WATCHDOG: &str = "groups:
@@ -32,6 +32,14 @@ pub(super) async fn a_third_core_relays_around_a_broken_link(cores: &Cores) {
 }
 
 pub(super) async fn a_core_whose_links_all_lose_packets_gives_up_its_work(cores: &Cores) {
+    loses_its_work(cores, Direction::Both, 35).await;
+}
+
+pub(super) async fn a_core_that_is_heard_only_now_and_then_gives_up_its_work(cores: &Cores) {
+    loses_its_work(cores, Direction::Outbound, 60).await;
+}
+
+async fn loses_its_work(cores: &Cores, direction: Direction, percent: u64) {
     let edges = [EdgeNode::start(1, "north", cores).await];
     let sick = cores.core_of(&edges[0]).await;
     assert!(sick.leaders().contains(&Some(sick.id())));
@@ -41,9 +49,8 @@ pub(super) async fn a_core_whose_links_all_lose_packets_gives_up_its_work(cores:
             sleep(Duration::from_secs(1)).await;
         }
     };
-    stays_live(cores, &edges, sick, &[LastingFault::LOSSY_NETWORK], stays_without_work)
-        .await
-        .expect("it is live");
+    let fault = LastingFault::Loss { links: Links::ToAllCores, direction, percent };
+    stays_live(cores, &edges, sick, &[fault], stays_without_work).await.expect("it is live");
 }
 
 pub(super) async fn a_core_with_a_slow_disk_gives_up_its_work_and_gets_it_back(cores: &Cores) {
