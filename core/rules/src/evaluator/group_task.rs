@@ -199,7 +199,7 @@ impl GroupTask {
                 last_ms,
             );
         }
-        let is_too_slow = self.pace.end_run(has_caught_up);
+        let is_too_slow = self.pace.end_run(Instant::now(), has_caught_up);
         if is_too_slow {
             self.skip_due_timestamps();
         }
@@ -314,7 +314,7 @@ impl GroupTask {
         let state = &mut self.evaluation.state;
         state.lacks_shards_since_ms = since_ms;
         let interval = Duration::from_millis(group.interval_ms as u64);
-        self.pace.note_evaluation(Duration::from_secs_f32(state.seconds), interval);
+        self.pace.note_evaluation(Instant::now(), Duration::from_secs_f32(state.seconds), interval);
         context.metrics.evaluations.add(group.rules.len() as u64);
         let mut reason = absent.reason();
         for rule in &group.rules {

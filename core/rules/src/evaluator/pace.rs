@@ -2,28 +2,34 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 /// A rule group leaves out timestamps once so many evaluations in a row were slow.
 const SLOW_EVALUATIONS: u32 = 3;
+/// How long a rule group may catch up at any pace. Just after an outage, all queries are slow.
+const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Pace {
     slow_evaluations: u32,
-    is_catching_up: bool,
+    catching_up_since: Option<Instant>,
 }
 
 impl Pace {
-    /// An evaluation is slow if it takes longer than the interval. Half of that is enough while the
-    /// rule group catches up: its alerts would be late for longer than the outage has lasted, and for
-    /// ever if storing the results takes the other half.
-    pub(super) fn note_evaluation(&mut self, took: Duration, interval: Duration) {
-        let limit = if self.is_catching_up { interval / 2 } else { interval };
+    /// An evaluation is slow if it takes longer than the interval. Half of that is enough once the
+    /// rule group has been catching up for a while: its alerts would be late for longer than the
+    /// outage has lasted, and for ever if storing the results takes the other half.
+    pub(super) fn note_evaluation(&mut self, now: Instant, took: Duration, interval: Duration) {
+        let is_overdue = self.catching_up_since.is_some_and(|since| now - since >= GRACE_PERIOD);
+        let limit = if is_overdue { interval / 2 } else { interval };
         self.slow_evaluations = if took > limit { self.slow_evaluations + 1 } else { 0 };
     }
 
     /// Returns whether to leave out the timestamps that are due.
-    pub(super) fn end_run(&mut self, has_caught_up: bool) -> bool {
+    pub(super) fn end_run(&mut self, now: Instant, has_caught_up: bool) -> bool {
         let is_too_slow = self.slow_evaluations >= SLOW_EVALUATIONS;
-        self.is_catching_up = !has_caught_up && !is_too_slow;
+        let is_catching_up = !has_caught_up && !is_too_slow;
+        self.catching_up_since = is_catching_up.then(|| self.catching_up_since.unwrap_or(now));
         is_too_slow
     }
 }
@@ -32,12 +38,15 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The first of ten runs after which timestamps are left out, with an interval of 10 s.
+    /// The first of 20 runs after which timestamps are left out, with an interval of 10 s.
     fn first_skip(seconds: u64, has_caught_up: bool) -> Option<u32> {
         let mut pace = Pace::default();
-        (1..=10).find(|_| {
-            pace.note_evaluation(Duration::from_secs(seconds), Duration::from_secs(10));
-            pace.end_run(has_caught_up)
+        let began = Instant::now();
+        let took = Duration::from_secs(seconds);
+        (1..=20).find(|run| {
+            let now = began + *run * took;
+            pace.note_evaluation(now, took, Duration::from_secs(10));
+            pace.end_run(now, has_caught_up)
         })
     }
 
@@ -47,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_group_that_catches_up_may_take_half_of_it() {
-        assert_eq!([first_skip(5, false), first_skip(6, false)], [None, Some(4)]);
+    fn a_rule_group_that_has_caught_up_for_a_minute_may_take_half_of_it() {
+        assert_eq!([first_skip(5, false), first_skip(6, false)], [None, Some(13)]);
     }
 }
