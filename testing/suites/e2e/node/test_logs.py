@@ -30,7 +30,7 @@ def test_json_log_has_one_object_a_line_and_no_credentials_even_at_level_trace(t
 def test_failed_start_is_logged_as_json_too(tmp_path):
     # The node opens its health port before its data folder, so it needs free ports.
     with Server(tmp_path) as server:
-        flags = "--log-format", "json", "--data", "/proc/none", "--port-offset", server.offset
+        flags = "--log-format", "json", "--data", "/proc/none", "--port-offset", str(server.offset)
         error = json.loads(tributary("dev", *flags, fails=True).stderr)
     assert error["level"] == "ERROR" and "/proc/none" in error["error"]
 
