@@ -148,6 +148,7 @@ impl Cores {
     /// or left over.
     pub(crate) async fn settle(&self) {
         self.await_status(|status| {
+            self.switch_off_locked_out_cores();
             status.is_settled()
                 && BTreeSet::from_iter(self.in_use().map(|core| &core.machine.name))
                     .into_iter()
@@ -161,5 +162,27 @@ impl Cores {
                     .all(|shard| shard.replicas.len() == status.cores.len().min(3))
         })
         .await;
+    }
+
+    /// A core that was replaced while it was down normally learns that from the others, and ends.
+    /// After the withdrawal of its CA it can talk to none of them, so its operator has to stop it.
+    fn switch_off_locked_out_cores(&self) {
+        let running = self.in_use().filter_map(|core| Some((core, core.machine.life()?)));
+        let running = Vec::from_iter(running);
+        for (core, own) in &running {
+            let Ok(identity) = own.control.ca.identity() else { continue };
+            let is_locked_out = running.iter().any(|(_, other)| {
+                let membership = other.cluster.membership();
+                membership.version > own.cluster.membership().version
+                    && !membership.cores.contains_key(&own.cluster.id())
+                    && membership
+                        .trusted_cas
+                        .is_some_and(|cas| !cas.overlaps(identity.trusted_cas()))
+            });
+            if is_locked_out {
+                core.setup.config.lock().is_in_use = false;
+                core.machine.lose_power();
+            }
+        }
     }
 }
