@@ -7,7 +7,7 @@ use tributary_backup::Bucket;
 use tributary_disk::Disk;
 use tributary_identity::NodeIdentity;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{LinkService, ProtocolErrors, RequestMemory};
+use tributary_link::{LinkService, ProtocolErrors, RequestMemory, TcpConnections};
 use tributary_runtime::{Clock, ClusterClock};
 
 pub struct Environment {
@@ -31,6 +31,8 @@ pub struct Environment {
 /// The UDP port on which a core talks to other nodes.
 pub struct LinkPort {
     pub endpoint: Endpoint,
+    /// The connections of the edges that use TCP instead.
+    pub tcp: TcpConnections,
     pub memory: RequestMemory,
     pub protocol_errors: ProtocolErrors,
     /// Wraps the service that serves other nodes. The simulator sees all requests and responses in

@@ -54,6 +54,7 @@ impl JoinedCore {
         if let Some((link, identity)) = link.zip(identity) {
             let server = LinkServer::new(
                 link.endpoint,
+                link.tcp,
                 identity.link.clone(),
                 link.memory,
                 (link.middleware)(linked.clone()),

@@ -18,6 +18,7 @@ use tributary_wal::streams::StreamsService;
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::delivery::damage_report::DamageReport;
+use crate::delivery::exemplar_queue::ExemplarQueue;
 use crate::delivery::outbox::Outbox;
 use crate::delivery::reported_losses::ReportedLosses;
 use crate::delivery::shard_sender::{Latest, ShardSender};
@@ -78,6 +79,7 @@ struct Senders {
     damaged: Arc<BTreeSet<ProducerId>>,
     damage_report: Option<DamageReport>,
     closed: Arc<Notify>,
+    exemplars: Arc<ExemplarQueue>,
     /// If the edge leaves, this channel signals that the shards have all messages. The senders then
     /// wait for the backup.
     all_sent: Option<oneshot::Sender<()>>,
@@ -287,6 +289,7 @@ impl Edge {
                 damaged: Arc::new(damaged),
                 damage_report,
                 closed: Arc::default(),
+                exemplars: Arc::default(),
                 all_sent: None,
             };
             let unstored = replayed.unstored;
@@ -299,6 +302,8 @@ impl Edge {
                 outbox,
                 reserve,
                 unstored,
+                exemplar_queue: senders.exemplars.clone(),
+                limits_exemplars: senders.shards.is_remote(),
             };
             let sequencer =
                 Sequencer::new(current, seed, &options, recovered, clock, metrics, inputs);
@@ -328,6 +333,7 @@ impl Senders {
                 damaged: self.damaged.clone(),
                 closed: self.closed.clone(),
                 latest,
+                exemplars: self.exemplars.clone(),
                 timeline: Default::default(),
                 in_step: None,
                 marks: Default::default(),

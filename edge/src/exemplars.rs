@@ -7,7 +7,10 @@
 //! The exemplars of client spans, which tell which service has an address, belong to the
 //! aggregate of their group. So there is one for each caller and address, whatever the number of
 //! operations and versions.
+//!
+//! The ids in an exemplar do not compress. So on a WAN, exemplars get only a share of the bytes.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use futures::future::BoxFuture;
@@ -35,6 +38,8 @@ struct OpenExemplar {
     /// Index of the group's tenant in the group table.
     tenant_at: u32,
     is_proposed: bool,
+    /// Whether the next proposal has no bytes left for it.
+    is_deferred: bool,
     /// Whether users see the exemplar. The exemplars of calls only tell which service has an
     /// address.
     is_shown: bool,
@@ -43,6 +48,12 @@ struct OpenExemplar {
 /// Maximum number of exemplars, one for each group and minute (about 5 MB). Further groups get
 /// none.
 const MAX_EXEMPLARS: usize = 50_000;
+/// A proposal may have this many exemplars whatever the size of the batches, which is enough for a
+/// small site.
+const MIN_PER_PROPOSAL: usize = 500;
+/// It may have one more for each so many bytes of batches. An exemplar takes about 55, so that is a
+/// quarter before compression.
+const BATCH_BYTES_PER_EXEMPLAR: usize = 220;
 
 impl OpenExemplars {
     /// Adds the exemplars of a request's cells. Returns how many were left out because the limit is
@@ -69,7 +80,13 @@ impl OpenExemplars {
                 let is_shown = group.id.is_of(&Family::Spans);
                 of_minute.insert(
                     owner,
-                    OpenExemplar { exemplar, tenant_at, is_proposed: false, is_shown },
+                    OpenExemplar {
+                        exemplar,
+                        tenant_at,
+                        is_proposed: false,
+                        is_deferred: false,
+                        is_shown,
+                    },
                 );
                 self.held += 1;
             } else {
@@ -79,12 +96,38 @@ impl OpenExemplars {
         left_out
     }
 
+    /// Keeps what exceeds its share of `batch_bytes` out of the next proposal. Returns how many are
+    /// dropped by that, since their minutes end by `over_ms`.
+    ///
+    /// Those minutes go first, and tenants take turns. Within a tenant, calls come before spans, and
+    /// slow spans before fast ones.
+    pub(crate) fn defer_excess(&mut self, batch_bytes: usize, over_ms: i64) -> u64 {
+        let all = self.by_minute.values_mut().flat_map(HashMap::values_mut);
+        let mut new = Vec::from_iter(all.filter(|open| !open.is_proposed));
+        new.iter_mut().for_each(|open| open.is_deferred = false);
+        let allowed = MIN_PER_PROPOSAL + batch_bytes / BATCH_BYTES_PER_EXEMPLAR;
+        if new.len() <= allowed {
+            return 0;
+        }
+        let queue_of = |open: &OpenExemplar| (open.exemplar.minute_ms() > over_ms, open.tenant_at);
+        new.sort_unstable_by_key(|open| (queue_of(open), open.is_shown, Reverse(open.exemplar)));
+        let queues = new.chunk_by_mut(|a, b| queue_of(a) == queue_of(b));
+        let mut turns = Vec::from_iter(queues.flat_map(|queue| queue.iter_mut().enumerate()));
+        turns.sort_by_key(|(turn, open)| (open.exemplar.minute_ms() > over_ms, *turn));
+        let mut dropped = 0;
+        for (_, open) in &mut turns[allowed..] {
+            open.is_deferred = true;
+            dropped += u64::from(open.exemplar.minute_ms() <= over_ms);
+        }
+        dropped
+    }
+
     /// The traces of the exemplars that `propose` returns next.
     pub(crate) fn new_traces(&self, groups: &GroupTable) -> ExemplarTraces {
         let mut traces = ExemplarTraces::new();
         let tenants = groups.read().tenants().to_vec();
         let all = self.by_minute.values().flat_map(HashMap::values);
-        for open in all.filter(|open| open.is_shown && !open.is_proposed) {
+        for open in all.filter(|open| open.is_shown && !open.is_proposed && !open.is_deferred) {
             traces
                 .entry(tenants[open.tenant_at as usize].clone())
                 .or_default()
@@ -111,7 +154,7 @@ impl OpenExemplars {
         let tenants = groups.read().tenants().to_vec();
         let mut by_shard = BTreeMap::<ShardId, ExemplarsByGroup>::new();
         for (id, open) in self.by_minute.values_mut().flatten() {
-            if !std::mem::replace(&mut open.is_proposed, true) {
+            if !open.is_deferred && !std::mem::replace(&mut open.is_proposed, true) {
                 let tenant = &tenants[open.tenant_at as usize];
                 let of_shard = by_shard.entry(ShardId(id.shard(shards))).or_default();
                 let of_tenant = of_shard.entry(tenant.clone()).or_default();
@@ -222,6 +265,22 @@ mod tests {
         let sent = decode_exemplars(&payloads[&ShardId(aggregate.shard(64))]).unwrap();
         let of_aggregate = sent[&tenant][&aggregate].iter().map(|(_, call)| call.duration_ns);
         assert_eq!(Vec::from_iter(of_aggregate), [7]);
+    }
+
+    #[test]
+    fn exemplars_beyond_their_share_wait_and_the_fastest_are_dropped_with_their_minute() {
+        let mut open = OpenExemplars::default();
+        let groups = groups(1300);
+        let spans = Vec::from_iter((0..1300).map(|slot| (slot, u64::from(slot) + 1, 0)));
+        add(&mut open, &groups, &spans);
+        let mut propose = |batch_bytes, over_ms| {
+            let dropped = open.defer_excess(batch_bytes, over_ms);
+            let payload = &open.propose(over_ms, 1, &groups)[&ShardId(0)];
+            let sent = &decode_exemplars(payload).unwrap()[&Tenant::default()];
+            (sent.keys().next().unwrap().0, sent.len(), dropped)
+        };
+        assert_eq!(propose(100 * BATCH_BYTES_PER_EXEMPLAR, 10_000), (700, 600, 0));
+        assert_eq!(propose(0, 60_000), (200, 500, 200));
     }
 
     #[test]

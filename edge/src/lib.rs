@@ -47,6 +47,7 @@ mod totals;
 
 pub use dedup::FingerprintSample;
 pub use delivery::joined_cluster::{ClusterId, JoinedCluster};
+pub use delivery::link_report::link_metrics;
 pub use delivery::remote_shards::{RemoteShards, Removed};
 pub use departure::{LeaveError, leave};
 pub use edge::{BootIdentity, Edge};
@@ -61,4 +62,5 @@ pub use options::Options;
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[EdgeMetrics::SPECS, metrics::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] =
+    &[EdgeMetrics::SPECS, metrics::SPECS, delivery::link_report::SPECS];

@@ -85,7 +85,8 @@ metrics! {
         /// Memory used to remember the stored series whose labels the shards have, so that their
         /// samples travel without labels.
         Gauge "tributary_edge_known_series_bytes" => pub known_series_bytes;
-        /// Exemplars that were dropped because 50,000 were already in memory.
+        /// Exemplars that were dropped: 50,000 were already open, 32 MiB waited for the cores, or they
+        /// exceeded their [share of an edge's bytes](../guides/networks.md#exemplars).
         Counter "tributary_edge_exemplars_dropped_total" => pub exemplars_dropped;
         /// Deltas in windows that are still open: one for each label set and window.
         Gauge "tributary_edge_open_deltas" => pub open_deltas;

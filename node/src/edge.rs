@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  4317, 4318 ─▶ receivers ─▶ edge ─▶ journal
-//!                               └──── link, QUIC ────▶ a core
+//!                               └─ link, QUIC or TCP ─▶ a core
 //!  9090, 8888 ─▶ its own state and metrics
 //! ```
 //!
@@ -10,7 +10,6 @@
 //! spans in its journal.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,12 +22,12 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use tributary_access::Permission;
 use tributary_client::GrpcRegistrar;
-use tributary_config::Config;
-use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards, leave};
+use tributary_config::{Config, LinkTransport};
+use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards, leave, link_metrics};
 use tributary_http::{Methods, Routes};
 use tributary_identity::{CredentialsError, NodeIdentity, Role, follow_cores, renew_as_edge};
-use tributary_link::quinn::Endpoint;
-use tributary_link::{Link, ProtocolErrors};
+use tributary_link::tcp::SystemNetwork;
+use tributary_link::{Addresses, Link, ProtocolErrors};
 use tributary_model::Labels;
 use tributary_proto::node::CoreAddress;
 use tributary_runtime::SystemClock;
@@ -72,10 +71,12 @@ pub async fn run(options: Options) -> Result<()> {
     let name = &cluster.cores.name;
     let shards = &cluster.shards;
     let otlp = ports.listen_for_otlp().await?;
-    let addresses = cluster.cores.in_order(&cluster.identity.credentials().cores);
+    let Addresses { quic, tcp } = cluster.cores.in_order(&cluster.identity.credentials().cores);
+    let addresses = if quic.is_empty() { tcp } else { quic };
     let state = state_routes(name, shards.joined_cluster(), &addresses);
     let started = process.start_edge(name, DIR, &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder().cannot_open())?;
+    process.health().watch_delivery(edge.metrics().clone());
     let writes = remote_write::handler(&process, &edge, shards.clone());
     let remainder = inputs::start(&mut process, otlp, edge.clone(), shards.clone(), writes).await?;
     if let Some(seed) = process.options().demo {
@@ -152,7 +153,7 @@ async fn open(
     spread_flushes(&name, &mut options.config);
     inputs::check(&options.config)?;
     let process = Process::new(options, ports, folder, Some(identity.clone()), health)?;
-    let cores = CoreList { name, configured: process.config().link.cores.clone() };
+    let cores = CoreList::new(name, process.config(), &process.options().joining.join);
     let (link, shards) = link_to_cores(&process, &identity, &cores).await?;
     Ok((process, ClusterLink { identity, cores, link, shards }))
 }
@@ -248,22 +249,46 @@ fn spread_flushes(name: &str, config: &mut Config) {
 }
 
 /// Chooses the addresses of the cores for the edge with this name.
-struct CoreList {
+pub(crate) struct CoreList {
     name: String,
-    /// `link.cores`, which wins over the addresses that the cluster names.
+    /// `link.cores`, which wins over the UDP addresses that the cluster names.
     configured: Vec<String>,
+    /// The admin ports in `--join`, which may be those of a load balancer.
+    joined: Vec<String>,
+    transport: LinkTransport,
 }
 
 impl CoreList {
+    pub(crate) fn new(name: String, config: &Config, joined: &[String]) -> Self {
+        let configured = config.link.cores.clone();
+        CoreList { name, configured, joined: joined.to_vec(), transport: config.link.transport }
+    }
+
     /// Each edge has an order of its own. So the edges spread evenly over the cores, also those of
     /// a core that fails.
-    fn in_order(&self, known: &[CoreAddress]) -> Vec<String> {
-        let mut cores = self.configured.clone();
-        if cores.is_empty() {
-            cores.extend(known.iter().map(|core| core.link.clone()));
+    pub(crate) fn all_in_order(&self, known: &[CoreAddress]) -> Addresses {
+        let mut quic = self.configured.clone();
+        if quic.is_empty() {
+            quic.extend(known.iter().map(|core| core.link.clone()));
         }
-        cores.sort_by_cached_key(|core| xxh3_64(format!("{} {core}", self.name).as_bytes()));
-        cores
+        let mut tcp = Vec::from_iter(known.iter().map(|core| core.admin.clone()));
+        for cores in [&mut quic, &mut tcp] {
+            cores.sort_by_cached_key(|core| xxh3_64(format!("{} {core}", self.name).as_bytes()));
+        }
+        let is_new = |address: &&String| known.iter().all(|core| core.admin != **address);
+        tcp.extend(self.joined.iter().filter(is_new).cloned());
+        Addresses { quic, tcp }
+    }
+
+    /// The addresses of the transports that the edge may use.
+    fn in_order(&self, known: &[CoreAddress]) -> Addresses {
+        let mut addresses = self.all_in_order(known);
+        match self.transport {
+            LinkTransport::Auto => {}
+            LinkTransport::Quic => addresses.tcp.clear(),
+            LinkTransport::Tcp => addresses.quic.clear(),
+        }
+        addresses
     }
 }
 
@@ -273,20 +298,15 @@ async fn link_to_cores(
     identity: &NodeIdentity,
     cores: &CoreList,
 ) -> Result<(Arc<Link>, Arc<RemoteShards>)> {
-    // An IPv6 socket reaches IPv4 addresses too.
-    let endpoint = Endpoint::client((Ipv6Addr::UNSPECIFIED, 0).into())
-        .or_else(|_| Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()))
-        .context("cannot open a UDP port")?;
     let errors = ProtocolErrors::default();
     let addresses = cores.in_order(&identity.credentials().cores);
-    let link = Arc::new(Link::new(
-        endpoint,
-        identity.link.clone(),
-        addresses,
-        RESPONSE_TIMEOUT,
-        errors.clone(),
-    ));
+    let network = SystemNetwork::from_env();
+    let link =
+        Link::new(network, identity.link.clone(), addresses, RESPONSE_TIMEOUT, errors.clone());
+    let link = Arc::new(link.limited_to(process.config().link.send_rate.get()));
     process.registry().add(&[], move || errors.collect());
+    let observed = link.clone();
+    process.registry().add(&[], move || link_metrics(observed.status()));
     let region = region_of(process);
     let files = process.folder().disk.clone();
     let access = process.access();
@@ -382,10 +402,8 @@ mod tests {
             let name = format!("edge-{edge}");
             let mut config = Config::default();
             spread_flushes(&name, &mut config);
-            (
-                CoreList { name, configured: cores.clone() }.in_order(&[]).remove(0),
-                config.edge.grace,
-            )
+            config.link.cores = cores.clone();
+            (CoreList::new(name, &config, &[]).in_order(&[]).quic.remove(0), config.edge.grace)
         };
         let edges: Vec<_> = (0..200).map(choose).collect();
         for (fifth, core) in (0..).zip(&cores) {

@@ -15,6 +15,21 @@ pub trait Shards: Send + Sync + 'static {
     /// or may not be applied.
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError>;
 
+    /// Proposes a run of consecutive batches at once, in order. Returns the responses to all of them,
+    /// or none if batches have to be proposed one by one, as by default.
+    async fn propose_run(
+        &self,
+        _shard: ShardId,
+        _batches: &[ProducerMessage],
+    ) -> Vec<Result<Ack, ProposeError>> {
+        Vec::new()
+    }
+
+    /// Whether messages travel over the link, where their bytes may cost money.
+    fn is_remote(&self) -> bool {
+        false
+    }
+
     /// How far a shard was at its latest acknowledgement. The default is that of a shard without a
     /// backup, which is never rebuilt.
     fn progress(&self, _shard: ShardId) -> ShardProgress {

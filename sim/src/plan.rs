@@ -64,6 +64,8 @@ pub enum Fault {
     CaRotations,
     /// At the end, one core gets a bad link, disk, process or clock, which stays
     LastingFaults,
+    /// The firewall of an edge blocks UDP, for a while or for good
+    Firewalls,
 }
 
 #[derive(Clone, Debug)]

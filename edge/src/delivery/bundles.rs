@@ -3,33 +3,45 @@
 //! Each flush wakes the senders of all shards at once. The first of them opens a bundle, which the
 //! others join within a few milliseconds. A core responds when all shards of a bundle have, so
 //! messages that take longer travel in bundles of their own.
+//!
+//! From format level 2 on, a bundle is packed and compressed, and a shard may have a run of
+//! consecutive batches in it (decision 0108).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 use tributary_link::Link;
 use tributary_proto::link::{CommandResponse, ProposeBundle};
 use tributary_proto::{ProducerMessage, ShardId};
+use tributary_runtime::off_runtime_if_large;
 use tributary_wal::message::{MAX_BUNDLE_BYTES, encode_bundle, encode_message};
+use tributary_wal::packed_bundle::{MAX_PACKED_MESSAGES, pack_bundle};
 
 use crate::delivery::joined_cluster::JoinedCluster;
+use crate::delivery::outbox::MAX_RUN_MESSAGES;
 
 /// The longest time for which a bundle stays open.
 const GATHER_TIME: Duration = Duration::from_millis(10);
-/// A larger message gains nothing from a bundle.
+/// The most bytes of one shard in a bundle. A larger message gains nothing from a bundle.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = MAX_BUNDLE_BYTES / 8;
 
 pub(crate) struct Bundles {
     link: Arc<Link>,
     /// Each shard is in one bundle at most, since its sender waits for the response.
-    open: Mutex<BTreeMap<Lane, Arc<Bundle>>>,
+    open: Mutex<BTreeMap<(Lane, Form), Arc<Bundle>>>,
     /// The shards whose last response was slow, or no acknowledgement.
     failing: Mutex<BTreeSet<ShardId>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Form {
+    /// Each shard has one message, as a record of its own.
+    Records,
+    Packed,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,15 +54,16 @@ enum Lane {
 
 #[derive(Default)]
 struct Bundle {
-    messages: Mutex<Vec<BundledMessage>>,
+    runs: Mutex<Vec<Run>>,
     filled: Notify,
 }
 
-struct BundledMessage {
+/// The messages for one shard.
+struct Run {
     shard: ShardId,
-    record: Bytes,
+    messages: Vec<ProducerMessage>,
     payload_bytes: usize,
-    answer: oneshot::Sender<Result<CommandResponse, String>>,
+    answers: oneshot::Sender<Result<Vec<CommandResponse>, String>>,
 }
 
 impl Bundles {
@@ -58,64 +71,81 @@ impl Bundles {
         Arc::new(Bundles { link, open: Mutex::default(), failing: Mutex::default() })
     }
 
-    /// Sends a message with the next bundle, and returns the shard's response.
+    /// Sends messages with the next bundle, and returns the shard's response to each.
     pub(crate) async fn send(
         self: &Arc<Self>,
         cluster: JoinedCluster,
+        form: Form,
         shard: ShardId,
-        message: &ProducerMessage,
-    ) -> Result<CommandResponse, String> {
-        let lane = match message {
+        messages: Vec<ProducerMessage>,
+    ) -> Result<Vec<CommandResponse>, String> {
+        let lane = match messages[..] {
             _ if self.failing.lock().contains(&shard) => Lane::Failing,
-            ProducerMessage::Watermark { .. } => Lane::Watermarks,
+            [ProducerMessage::Watermark { .. }] => Lane::Watermarks,
             _ => Lane::Data,
         };
-        let (answer, answered) = oneshot::channel();
-        let record = encode_message(message);
-        let payload_bytes = message.payload_bytes();
-        self.add(cluster, lane, BundledMessage { shard, record, payload_bytes, answer });
+        let (answers, answered) = oneshot::channel();
+        let payload_bytes = messages.iter().map(ProducerMessage::payload_bytes).sum();
+        self.add(cluster, lane, form, Run { shard, messages, payload_bytes, answers });
         let began = Instant::now();
-        let response = answered.await.map_err(|_| "the edge is stopping")??;
-        if response.progress.is_some() && began.elapsed() < ProposeBundle::STRAGGLER_TIMEOUT {
+        let responses = answered.await.map_err(|_| "the edge is stopping")??;
+        let is_acked = responses.iter().all(|response| response.progress.is_some());
+        if is_acked && began.elapsed() < ProposeBundle::STRAGGLER_TIMEOUT {
             self.failing.lock().remove(&shard);
         } else {
             self.failing.lock().insert(shard);
         }
-        Ok(response)
+        Ok(responses)
     }
 
-    fn add(self: &Arc<Self>, cluster: JoinedCluster, lane: Lane, message: BundledMessage) {
+    fn add(self: &Arc<Self>, cluster: JoinedCluster, lane: Lane, form: Form, run: Run) {
         let mut open = self.open.lock();
-        let bundle = Arc::clone(open.entry(lane).or_insert_with(|| {
+        let bundle = Arc::clone(open.entry((lane, form)).or_insert_with(|| {
             let bundle = Arc::<Bundle>::default();
-            tokio::spawn(self.clone().send_bundle(cluster, bundle.clone()));
+            tokio::spawn(self.clone().send_bundle(cluster, form, bundle.clone()));
             bundle
         }));
-        let mut messages = bundle.messages.lock();
-        messages.push(message);
-        let bytes: usize = messages.iter().map(|message| message.payload_bytes).sum();
-        if messages.len() == usize::from(cluster.shards)
+        let mut runs = bundle.runs.lock();
+        runs.push(run);
+        let bytes: usize = runs.iter().map(|run| run.payload_bytes).sum();
+        let messages: usize = runs.iter().map(|run| run.messages.len()).sum();
+        if runs.len() == usize::from(cluster.shards)
             || bytes + MAX_PAYLOAD_BYTES > MAX_BUNDLE_BYTES
+            || messages + MAX_RUN_MESSAGES > MAX_PACKED_MESSAGES
         {
-            open.remove(&lane);
+            open.remove(&(lane, form));
             bundle.filled.notify_one();
         }
     }
 
-    async fn send_bundle(self: Arc<Self>, cluster: JoinedCluster, bundle: Arc<Bundle>) {
+    async fn send_bundle(self: Arc<Self>, cluster: JoinedCluster, form: Form, bundle: Arc<Bundle>) {
         let _ = timeout(GATHER_TIME, bundle.filled.notified()).await;
         self.open.lock().retain(|_, open| !Arc::ptr_eq(open, &bundle));
-        let messages = std::mem::take(&mut *bundle.messages.lock());
+        let mut runs = std::mem::take(&mut *bundle.runs.lock());
+        // The same order in each bundle compresses better.
+        runs.sort_by_key(|run| run.shard);
+        let shards =
+            runs.iter().flat_map(|run| run.messages.iter().map(|_| u32::from(run.shard.0)));
         let request = ProposeBundle {
             cluster: cluster.cluster.0.to_vec().into(),
-            shards: messages.iter().map(|message| message.shard.0.into()).collect(),
+            shards: shards.collect(),
+            is_packed: form == Form::Packed,
         };
-        let bulk = encode_bundle(messages.iter().map(|message| &message.record));
-        let answers = self.link.ask(request, bulk).await;
-        for (position, message) in messages.into_iter().enumerate() {
-            let answer = answers.as_ref().map(|answers| answers[position].clone());
+        let messages = runs.iter().flat_map(|run| &run.messages);
+        let bulk =
+            off_runtime_if_large(runs.iter().map(|run| run.payload_bytes).sum(), || match form {
+                Form::Records => encode_bundle(Vec::from_iter(messages.map(encode_message)).iter()),
+                Form::Packed => pack_bundle(messages),
+            });
+        let answers = match form {
+            Form::Records => self.link.ask(request, bulk).await,
+            Form::Packed => self.link.ask_compressed(request, bulk).await,
+        };
+        let mut answers = answers.map(Vec::into_iter).map_err(|error| error.to_string());
+        for run in runs {
+            let own = answers.as_mut().map(|all| all.take(run.messages.len()).collect());
             // The shard's sender may have stopped.
-            let _ = message.answer.send(answer.map_err(ToString::to_string));
+            let _ = run.answers.send(own.map_err(|reason| reason.clone()));
         }
     }
 }

@@ -3,7 +3,9 @@
 pub(crate) mod backup_marks;
 pub(crate) mod bundles;
 pub(crate) mod damage_report;
+pub(crate) mod exemplar_queue;
 pub(crate) mod joined_cluster;
+pub(crate) mod link_report;
 pub(crate) mod outbox;
 pub(crate) mod registry_file;
 pub(crate) mod remote_shards;

@@ -46,6 +46,8 @@ use crate::metrics::EdgeMetrics;
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// The number of acknowledged messages after which the cursor is saved.
 const SAVE_CURSOR_EVERY: u64 = 64;
+/// The most messages that are sent to a shard at once.
+pub(crate) const MAX_RUN_MESSAGES: usize = SAVE_CURSOR_EVERY as usize;
 
 /// The metadata of a stream: the cursor, and the timeline in which the shard has acknowledged all
 /// kept messages.
@@ -278,6 +280,12 @@ impl Outbox {
             self.write_cursor(shard, timeline, Purpose::Progress).await?;
         }
         Ok(())
+    }
+
+    /// How many messages from `first` on may be sent at once. A run ends where the cursor is saved,
+    /// so that a crash repeats no more messages than it would without runs.
+    pub(crate) fn longest_run(first: Index) -> usize {
+        (SAVE_CURSOR_EVERY - first.0 % SAVE_CURSOR_EVERY) as usize
     }
 
     /// Makes the cursor durable. The shard must have acknowledged all kept messages in `timeline`.

@@ -21,15 +21,16 @@ use tributary_proto::link::{
     CommandResponse, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, Levels, ListProducers,
     Propose, ReportLoss, ShardProgress, ShareDecisions, SharedDecisions, Watch, Welcome,
 };
-use tributary_proto::node::CoreAddress;
+use tributary_proto::node::{CoreAddress, EdgeLink};
 use tributary_proto::{
     Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards,
 };
 use tributary_runtime::{Clock, MAX_CLOCK_OFFSET_MS};
 use tributary_wal::encode_message;
 
-use crate::delivery::bundles::{self, Bundles};
+use crate::delivery::bundles::{self, Bundles, Form};
 use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};
+use crate::delivery::link_report::{self, CatchUp};
 use crate::delivery::registry_file;
 use crate::metrics::EdgeMetrics;
 
@@ -166,8 +167,13 @@ impl RemoteShards {
     /// has a new tenant registry.
     async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
         let mut registries = self.access.subscribe();
+        let mut catch_up = CatchUp::default();
         loop {
             registries.mark_unchanged();
+            metrics.observe_time(self.clock.now_ms());
+            let has_backlog = metrics.unacked_age_seconds.get() > BACKLOG_AGE.as_secs();
+            let lasts = catch_up.estimate(Instant::now(), metrics.outbox_messages.get());
+            let catch_up_s = lasts.filter(|_| has_backlog).map(|lasts| lasts.as_secs());
             let is_signing_on = *self.is_signed_off.borrow();
             let hello = Hello {
                 is_signing_on,
@@ -175,6 +181,7 @@ impl RemoteShards {
                 waiting_bytes: metrics.outbox_bytes.get(),
                 tenants: self.access.current_use(),
                 sampled_requests: metrics.sampled_requests.take(),
+                link: Some(EdgeLink { has_backlog, catch_up_s, ..EdgeLink::default() }),
                 ..self.hello(edge)
             };
             let found = self.join(hello.clone()).await;
@@ -204,7 +211,7 @@ impl RemoteShards {
             // Otherwise the edges would gather on the cores that have been running for the longest
             // time.
             let returned =
-                timeout(REPORT_EVERY, self.link.return_to_preferred(self.with_time(hello)));
+                timeout(REPORT_EVERY, self.link.return_to_preferred(self.as_of_now(hello)));
             tokio::select! {
                 _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
                 _ = registries.changed() => {}
@@ -247,6 +254,10 @@ impl RemoteShards {
         self.trusted_cas.subscribe()
     }
 
+    fn form(&self) -> Form {
+        if *self.level.borrow() >= Levels::COMPRESSED_LINK { Form::Packed } else { Form::Records }
+    }
+
     fn ack_of(&self, shard: ShardId, answer: CommandResponse) -> Result<Ack, ProposeError> {
         let progress = answer.progress.map(|progress| (shard, progress));
         self.progress.lock().extend(progress);
@@ -265,8 +276,14 @@ impl RemoteShards {
         self.problem.subscribe()
     }
 
-    fn with_time(&self, hello: Hello) -> Hello {
-        Hello { now_ms: Some(self.clock.now_ms()), ..hello }
+    /// Adds the clock and the state of the link, which change while a report is being repeated.
+    fn as_of_now(&self, hello: Hello) -> Hello {
+        let EdgeLink { has_backlog, catch_up_s, .. } = hello.link.unwrap_or_default();
+        let link =
+            EdgeLink { has_backlog, catch_up_s, ..link_report::report_of(self.link.status()) };
+        // Over TCP, the report waits behind a backlog, which would look like a wrong clock.
+        let now_ms = (!(link.is_tcp && has_backlog)).then(|| self.clock.now_ms());
+        Hello { now_ms, link: Some(link), ..hello }
     }
 
     fn note_clock_offset(&self, offset_ms: i64) {
@@ -285,7 +302,10 @@ impl RemoteShards {
     async fn join(&self, hello: Hello) -> JoinedCluster {
         let mut log_next = Instant::now();
         loop {
-            let ask = || self.link.ask(self.with_time(hello.clone()), Bytes::new());
+            let ask = async || {
+                self.link.connect().await?;
+                self.link.ask(self.as_of_now(hello.clone()), Bytes::new()).await
+            };
             // One core that fails is no problem: the second request goes to the next one.
             let problem = match ask().or_else(|_| ask()).await {
                 Ok(Welcome { cluster, shards, level, clock_offset_ms }) => {
@@ -320,8 +340,8 @@ impl Shards for RemoteShards {
         let cluster =
             joined_cluster.ok_or_else(|| unavailable("no core was reached yet".into()))?;
         if message.payload_bytes() <= bundles::MAX_PAYLOAD_BYTES {
-            let answer = self.bundles.send(cluster, shard, &message).await;
-            return self.ack_of(shard, answer.map_err(unavailable)?);
+            let answers = self.bundles.send(cluster, self.form(), shard, vec![message]).await;
+            return self.ack_of(shard, answers.map_err(unavailable)?.remove(0));
         }
         let cluster = cluster.cluster.0.to_vec().into();
         let request = Propose { cluster, shard: shard.0.into() };
@@ -330,6 +350,25 @@ impl Shards for RemoteShards {
             Err(LinkError::Rejected(reason)) => Err(ProposeError::Malformed { shard, reason }),
             Err(error) => Err(unavailable(error.to_string())),
         }
+    }
+
+    async fn propose_run(
+        &self,
+        shard: ShardId,
+        batches: &[ProducerMessage],
+    ) -> Vec<Result<Ack, ProposeError>> {
+        let joined_cluster = *self.joined_cluster.borrow();
+        let (Some(cluster), Form::Packed) = (joined_cluster, self.form()) else {
+            return Vec::new();
+        };
+        match self.bundles.send(cluster, Form::Packed, shard, batches.to_vec()).await {
+            Ok(answers) => answers.into_iter().map(|answer| self.ack_of(shard, answer)).collect(),
+            Err(reason) => vec![Err(ProposeError::Unavailable { shard, reason }); batches.len()],
+        }
+    }
+
+    fn is_remote(&self) -> bool {
+        true
     }
 
     fn progress(&self, shard: ShardId) -> ShardProgress {
@@ -371,6 +410,8 @@ impl ReplicaElector for RemoteShards {
     }
 }
 
+/// Batches count as a backlog once the oldest has waited this long.
+const BACKLOG_AGE: Duration = Duration::from_secs(60);
 /// The time between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// The backoff between two attempts to reach a core.

@@ -59,12 +59,12 @@ impl Sequencer {
         let span = debug_span!(target: "tributary::batch", "flush", watermark_ms);
         match self.flush(producer, scope, watermark_ms).instrument(span).await {
             Ok(()) => {
-                // Exemplars wait for the next window: the senders keep only the latest.
+                // Exemplars wait for the next window, in which slower ones may replace them.
                 if watermark_ms > self.watermark_ms {
                     self.watermark_ms = watermark_ms;
                     self.publish_latest().await;
                 } else {
-                    self.publish(BTreeMap::new());
+                    self.publish();
                 }
                 self.has_more_parts = scope == FlushScope::FirstPart;
             }
@@ -117,6 +117,9 @@ impl Sequencer {
         let at = appended.inspect_err(|_| self.known_series.forget_all())?;
         self.metrics.flushes.add(1);
         let flushed = off_runtime_if_large(bytes, || self.journal_state.flush(at, flush));
+        if let Some(flushed_bytes) = &mut self.flushed_bytes {
+            *flushed_bytes += flushed.iter().map(|batch| batch.payload.len()).sum::<usize>();
+        }
         self.unstored.insert(at, by_shard(flushed));
         if injected_bugs::is(InjectedBug::TrimBeforeApply) {
             self.checkpoint(Some(at)).await?;
@@ -152,16 +155,22 @@ impl Sequencer {
         if self.current.is_none() {
             return;
         }
+        if let Some(batch_bytes) = self.flushed_bytes.as_mut().map(std::mem::take) {
+            let dropped = self.exemplars.defer_excess(batch_bytes, self.watermark_ms);
+            self.metrics.exemplars_dropped.add(dropped);
+        }
         if let Some(keep) = self.keep_traces.get() {
             let kept = keep(self.exemplars.new_traces(&self.groups));
             let _ = tokio::time::timeout(KEEP_TRACES_TIMEOUT, kept).await;
         }
         let shards = self.senders.len() as u16;
-        let exemplars = self.exemplars.propose(self.watermark_ms, shards, &self.groups);
-        self.publish(exemplars);
+        for (shard, payload) in self.exemplars.propose(self.watermark_ms, shards, &self.groups) {
+            self.metrics.exemplars_dropped.add(self.exemplar_queue.push(shard, payload));
+        }
+        self.publish();
     }
 
-    fn publish(&mut self, mut exemplars: BTreeMap<ShardId, Vec<u8>>) {
+    fn publish(&mut self) {
         let Some(producer) = self.current else { return };
         let shards = self.senders.len() as u16;
         let has_closed_earlier = self.journal_state.producers_except(self.current).is_empty();
@@ -170,10 +179,6 @@ impl Sequencer {
             sender.send_modify(|latest| {
                 latest.watermark = Some(Watermark { after, watermark_ms: self.watermark_ms });
                 latest.has_closed_earlier = has_closed_earlier;
-                if let Some(payload) = exemplars.remove(&shard) {
-                    latest.exemplars = Some(payload.into());
-                    latest.exemplars_set += 1;
-                }
             });
         }
         self.outbox.observe(&self.metrics);

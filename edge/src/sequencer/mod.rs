@@ -30,6 +30,7 @@ use self::flushing::{ByShard, by_shard};
 use self::known_series::KnownSeries;
 use self::sync_delay::{DELAY, SyncDelay};
 use crate::dedup::Dedup;
+use crate::delivery::exemplar_queue::ExemplarQueue;
 use crate::delivery::outbox::Outbox;
 use crate::delivery::shard_sender::Latest;
 use crate::disk_reserve::DiskReserve;
@@ -85,6 +86,9 @@ pub(crate) struct Sequencer {
     definitions: Option<SegmentDefinitions>,
     known_series: KnownSeries,
     exemplars: OpenExemplars,
+    exemplar_queue: Arc<ExemplarQueue>,
+    /// The bytes of the batches since the last exemplars, if those are limited by them.
+    flushed_bytes: Option<usize>,
     pub(crate) keep_traces: Arc<OnceLock<KeepTraces>>,
     dedup: Dedup,
     trimmer: JournalTrimmer,
@@ -128,6 +132,9 @@ pub(crate) struct RecoveredEdge {
     pub(crate) reserve: Arc<DiskReserve>,
     /// Flushes of earlier processes whose batches are not in the outbox yet.
     pub(crate) unstored: BTreeMap<Index, FlushedBatches>,
+    pub(crate) exemplar_queue: Arc<ExemplarQueue>,
+    /// Whether exemplars may add only a share to the bytes of the batches.
+    pub(crate) limits_exemplars: bool,
 }
 
 impl Sequencer {
@@ -141,8 +148,18 @@ impl Sequencer {
         metrics: Arc<EdgeMetrics>,
         inputs: SequencerInputs,
     ) -> Self {
-        let RecoveredEdge { log, journal_state, groups, dedup, trimmer, outbox, reserve, unstored } =
-            found;
+        let RecoveredEdge {
+            log,
+            journal_state,
+            groups,
+            dedup,
+            trimmer,
+            outbox,
+            reserve,
+            unstored,
+            exemplar_queue,
+            limits_exemplars,
+        } = found;
         let unstored = unstored.into_iter().map(|(at, flushed)| (at, by_shard(flushed))).collect();
         let layout = &options.config.layout;
         let definitions = current.map(|producer| SegmentDefinitions::new(producer, groups.clone()));
@@ -169,6 +186,8 @@ impl Sequencer {
             definitions,
             known_series: KnownSeries::new(seed, options.known_series_bytes),
             exemplars: OpenExemplars::default(),
+            exemplar_queue,
+            flushed_bytes: limits_exemplars.then_some(0),
             keep_traces: Arc::default(),
             dedup,
             trimmer,

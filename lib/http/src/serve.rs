@@ -22,6 +22,7 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tracing::debug;
 use tributary_access::{ConnectionActivity, Evictable};
+use tributary_link::TcpAcceptor;
 use tributary_link::tcp::{
     AcceptOptions, Alpn, ConnectionService, Incoming, Port, Stream, TlsPolicy, accept_loop,
 };
@@ -52,6 +53,8 @@ pub struct Options {
     pub grace: Duration,
     pub protocol: Protocol,
     pub tls: TlsPolicy,
+    /// Takes the connections of edges, if the port also serves the link.
+    pub link: Option<TcpAcceptor>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +73,7 @@ impl Default for Options {
             grace: Duration::from_millis(500),
             protocol: Protocol::Http1,
             tls: TlsPolicy::Off,
+            link: None,
         }
     }
 }
@@ -119,7 +123,9 @@ impl ConnectionService for Server {
 
     async fn serve(&self, incoming: Incoming, (): ()) {
         let address = incoming.peer.ip().to_canonical();
-        let Ok((stream, slot)) = incoming.handshake().await else { return };
+        let Ok((stream, slot)) = incoming.handshake_beside(self.options.link.as_ref()).await else {
+            return;
+        };
         let client = Client { router: self.router.clone(), activity: slot.activity(), address };
         tokio::select! {
             biased;

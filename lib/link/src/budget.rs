@@ -9,7 +9,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use quinn::Connection;
+use tokio::sync::Notify;
 use tributary_runtime::{Budget, NamedBudget, Permit, Share};
 
 use crate::frame::{MAX_BULK_BYTES, MAX_REQUEST_BYTES};
@@ -23,12 +23,12 @@ const LARGEST_FRAME_BYTES: usize = MAX_REQUEST_BYTES + MAX_BULK_BYTES;
 /// A larger request runs alone.
 const EDGE_BYTES: usize = 32 << 20;
 const EDGES_PER_POOL: usize = 8;
-/// QUIC buffers up to about this much of a request that is not read yet.
-const STREAM_WINDOW_BYTES: usize = 5 << 18;
-/// The bytes that QUIC may buffer for an edge's waiting requests. Further requests are rejected,
+/// A transport buffers up to about this much of a request that is not read yet.
+pub(crate) const STREAM_WINDOW_BYTES: usize = 5 << 18;
+/// The bytes that may be buffered for an edge's waiting requests. Further requests are rejected,
 /// and the edge sends them again.
 const WAITING_BYTES: usize = 48 << 20;
-/// The bytes that QUIC buffers for one connection of an edge. Waiting requests cannot fill them, so
+/// The bytes that are buffered for one connection of an edge. Waiting requests cannot fill them, so
 /// those that run get their data.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * WAITING_BYTES as u32;
 /// The maximum number of connections of one edge. A further one closes the oldest.
@@ -61,7 +61,8 @@ pub(crate) struct PeerBudget {
     pools: Pools,
     share: Share,
     waiting_bytes: Budget,
-    connections: Mutex<VecDeque<Connection>>,
+    /// A notification closes a connection.
+    connections: Mutex<VecDeque<Weak<Notify>>>,
 }
 
 impl RequestMemory {
@@ -85,10 +86,10 @@ impl RequestMemory {
         ]
     }
 
-    /// Registers a new connection, and returns the peer whose share its requests use.
-    pub(crate) fn connect(&self, name: &PeerName, connection: &Connection) -> Arc<PeerBudget> {
+    /// Registers a new connection, and returns the peer whose share its requests use. `evicted` is
+    /// notified when the connection has to make way for a newer one.
+    pub(crate) fn connect(&self, name: &PeerName, evicted: &Arc<Notify>) -> Arc<PeerBudget> {
         if name.is_core() {
-            connection.set_receive_window(u32::MAX.into());
             return PeerBudget::new(
                 name.to_string().into(),
                 &self.core_pools,
@@ -97,7 +98,7 @@ impl RequestMemory {
             );
         }
         let peer = self.edge(name.to_string().into());
-        peer.add_connection(connection);
+        peer.add_connection(evicted);
         peer
     }
 
@@ -132,14 +133,14 @@ impl PeerBudget {
         })
     }
 
-    fn add_connection(&self, new: &Connection) {
+    fn add_connection(&self, evicted: &Arc<Notify>) {
         let mut open = self.connections.lock();
-        open.retain(|connection| connection.close_reason().is_none());
-        open.push_back(new.clone());
+        open.retain(|connection| connection.strong_count() > 0);
+        open.push_back(Arc::downgrade(evicted));
         if open.len() > MAX_CONNECTIONS
-            && let Some(oldest) = open.pop_front()
+            && let Some(oldest) = open.pop_front().and_then(|oldest| oldest.upgrade())
         {
-            oldest.close(1u8.into(), b"this edge has too many connections");
+            oldest.notify_one();
         }
     }
 

@@ -5,7 +5,6 @@ use std::io;
 
 use bytes::Bytes;
 use prost::Message;
-use quinn::SendStream;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The maximum length of a request, without bulk data.
@@ -13,18 +12,13 @@ pub const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// The maximum length of the bulk data that follows a request.
 pub(crate) const MAX_BULK_BYTES: usize = 64 << 20;
 
-pub(crate) async fn write(
-    stream: &mut SendStream,
-    message: &impl Message,
-    bulk: Bytes,
-) -> io::Result<()> {
+/// All of a frame but its bulk data.
+pub(crate) fn head(message: &impl Message, bulk_bytes: usize) -> Bytes {
     let mut framed = Vec::with_capacity(8 + message.encoded_len());
     framed.extend_from_slice(&(message.encoded_len() as u32).to_be_bytes());
-    framed.extend_from_slice(&(bulk.len() as u32).to_be_bytes());
+    framed.extend_from_slice(&(bulk_bytes as u32).to_be_bytes());
     message.encode(&mut framed).expect("a vector grows as needed");
-    stream.write_all(&framed).await?;
-    stream.write_chunk(bulk).await?;
-    stream.finish().map_err(io::Error::other)
+    framed.into()
 }
 
 /// The lengths that a peer announces. No memory is allocated until the data is read.
@@ -67,15 +61,12 @@ pub(crate) async fn read_message<M: Message + Default>(
     M::decode(read_bytes(stream, length).await?).map_err(invalid)
 }
 
-pub(crate) async fn read_bytes(
-    stream: &mut (impl AsyncRead + Unpin),
-    length: usize,
-) -> io::Result<Bytes> {
+async fn read_bytes(stream: &mut (impl AsyncRead + Unpin), length: usize) -> io::Result<Bytes> {
     let mut bytes = vec![0; length];
     stream.read_exact(&mut bytes).await.map_err(io::Error::other)?;
     Ok(bytes.into())
 }
 
-fn invalid(reason: impl ToString) -> io::Error {
+pub(crate) fn invalid(reason: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }

@@ -1,22 +1,23 @@
-//! The link: requests between nodes over QUIC, with certificates on both sides.
+//! The link: requests between nodes, with certificates on both sides.
 //!
 //! ```text
-//! edge                                     core
-//!  Link ──▶ QUIC connection, mutual TLS ──▶ LinkServer ─▶ LinkService
+//! edge                                       core
+//!  Link ──▶ QUIC, or HTTP/2 in TLS on TCP ──▶ LinkServer ─▶ LinkService
 //!        one stream for each request: length, message, bulk data ──▶
 //!        ◀── length, response
 //! ```
 //!
-//! QUIC brings flow control, cancellation and independence of the requests. Both sides show a
-//! certificate of the same CA ([`pki`]), which names them, so that no node can speak for another.
+//! Both transports bring flow control and cancellation. An edge takes TCP only where QUIC does not
+//! work (decision 0107). Both sides show a certificate of the same CA ([`pki`]), which names them,
+//! so that no node can speak for another.
 //!
-//! The caller passes in the QUIC endpoint, so that the simulator can use its own network. `tcp` has
-//! the accept loop and TLS for the other ports.
+//! The caller passes in the [`Network`], so that the simulator can use its own. `tcp` has the
+//! machine's network, and the accept loop and TLS for the TCP ports.
 
 mod budget;
 mod client;
 mod client_tls;
-mod connect;
+pub mod compression;
 pub mod frame;
 pub mod pki;
 mod protocol_errors;
@@ -24,17 +25,21 @@ mod server;
 mod server_certificates;
 #[cfg(feature = "tcp")]
 pub mod tcp;
+mod tcp_acceptor;
 mod tls;
+mod transport;
 
 pub use budget::RequestMemory;
-pub use client::{Link, LinkError, PacketCounts};
+pub use client::{Addresses, Link, LinkError, LinkStatus, Network, PacketCounts};
 pub use client_tls::ClientTls;
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;
 pub use server::{LinkServer, LinkService, PeerIdentity};
 pub use server_certificates::ServerCertificates;
+pub use tcp_acceptor::{TcpAcceptor, TcpConnections};
 pub use tls::provider;
 pub use tls::{CongestionControl, Identity, IdentityError, Validity};
+pub use transport::{ByteStream, Transport};
 
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[protocol_errors::SPECS];

@@ -9,12 +9,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, BoxStream, FuturesUnordered};
 use parking_lot::Mutex;
-use quinn::{
-    Connection, ConnectionError, Endpoint, Incoming, RecvStream, SendStream, TransportErrorCode,
-};
+use prost::Message;
+use quinn::{Connection, ConnectionError, Endpoint, Incoming, TransportErrorCode};
 use rustls::pki_types::CertificateDer;
+use tokio::io::AsyncReadExt;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::Fingerprint;
@@ -22,9 +23,12 @@ use tributary_proto::link::{LinkRequest, LinkResponse, RequestKind, ResponseKind
 use tributary_runtime::{Shutdown, Task};
 
 use crate::budget::{PeerBudget, RequestMemory};
+use crate::compression::{Inflater, compress_response};
 use crate::frame;
 use crate::pki::PeerName;
-use crate::tls::{Certified, Identity};
+use crate::tcp_acceptor::{Accepted, TcpConnections};
+use crate::tls::{Certified, Identity, MAX_REQUESTS, TrustWatch};
+use crate::transport::{Receiver, Responder, http2};
 
 /// The node at the other end of a connection, as its certificate describes it.
 #[derive(Clone, Debug)]
@@ -57,6 +61,7 @@ pub trait LinkService: Send + Sync + 'static {
 
 pub struct LinkServer {
     endpoint: Endpoint,
+    tcp: TcpConnections,
     shared: Arc<Shared>,
 }
 
@@ -79,27 +84,29 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const SMALL_BYTES: usize = 16 << 10;
 /// How long requests may take to end once the shutdown was requested.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long bulk data may take to arrive while it holds its permits. No sender waits as long for
-/// its response.
-const BULK_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a message, or each chunk of bulk data, may take to arrive while it holds its permits.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
+const CHUNK_BYTES: usize = 64 << 10;
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl LinkServer {
     /// The endpoint must accept connections: see [`Identity::server_config`].
     pub fn new(
         endpoint: Endpoint,
+        tcp: TcpConnections,
         identity: Identity,
         memory: RequestMemory,
         service: Arc<dyn LinkService>,
     ) -> Self {
         LinkServer {
             endpoint,
+            tcp,
             shared: Arc::new(Shared { service, identity, memory, logged: Mutex::default() }),
         }
     }
 
     /// Serves requests until the shutdown. Requests under way have a few seconds to end.
-    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+    pub fn run(mut self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             // A failure ends only its connection, and the peer connects again.
             let mut connections = FuturesUnordered::new();
@@ -109,14 +116,19 @@ impl LinkServer {
                     () = shutdown.requested() => break,
                     incoming = self.endpoint.accept() => match incoming {
                         Some(incoming) => if let Some(admitted) = handshakes.admit(incoming) {
-                            let serving = serve(admitted, self.shared.clone(), shutdown.clone());
+                            let serving = serve_quic(admitted, self.shared.clone(), shutdown.clone());
                             connections.push(Task::spawn("a connection of the link", serving));
                         }
                         None => break,
                     },
+                    Some(accepted) = self.tcp.0.recv() => {
+                        let serving = serve_tcp(accepted, self.shared.clone(), shutdown.clone());
+                        connections.push(Task::spawn("a connection of the link", serving));
+                    }
                     Some(_) = connections.next() => {}
                 }
             }
+            drop(self.tcp);
             let drained = async { while connections.next().await.is_some() {} };
             let _ = timeout(DRAIN_TIMEOUT, drained).await;
             drop(connections);
@@ -150,7 +162,11 @@ impl Handshakes {
     }
 }
 
-async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, shutdown: Shutdown) {
+async fn serve_quic(
+    (incoming, permit): (Incoming, Handshake),
+    shared: Arc<Shared>,
+    shutdown: Shutdown,
+) {
     let address = incoming.remote_address();
     let trust = shared.identity.watch_trust();
     let handshake = timeout(HANDSHAKE_TIMEOUT, incoming.into_future()).await;
@@ -167,51 +183,110 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
         Err(error) => return shared.log_refusal(address, &error.to_string()),
     };
     let chain = certificates_of(&connection).unwrap_or_default();
+    if chain.first().and_then(Certified::read).is_some_and(|peer| peer.name.is_core()) {
+        connection.set_receive_window(u32::MAX.into());
+    }
+    let streams = stream::unfold(connection.clone(), |connection| async move {
+        let (sender, receiver) = connection.accept_bi().await.ok()?;
+        Some(((Responder::Quic(sender), Receiver::Quic(receiver)), connection))
+    });
+    let peer = Authenticated { address, chain, trust, streams: streams.boxed() };
+    if let Err(reason) = serve(peer, shared, shutdown).await {
+        connection.close(1u8.into(), reason.as_bytes());
+    }
+}
+
+async fn serve_tcp(accepted: Accepted, shared: Arc<Shared>, shutdown: Shutdown) {
+    let Accepted { address, trust, handshake } = accepted;
+    let (stream, chain) = match handshake {
+        Ok(authenticated) => authenticated,
+        Err(reason) => return shared.log_refusal(address, &reason),
+    };
+    let (requests, mut queue) = mpsc::channel(MAX_REQUESTS as usize);
+    let streams = stream::poll_fn(move |cx| queue.poll_recv(cx)).boxed();
+    tokio::select! {
+        biased;
+        () = Box::pin(http2::serve(stream, requests)) => {}
+        _ = serve(Authenticated { address, chain, trust, streams }, shared, shutdown) => {}
+    }
+}
+
+/// A connection after its handshake, on either transport.
+struct Authenticated {
+    address: SocketAddr,
+    chain: Vec<CertificateDer<'static>>,
+    trust: TrustWatch,
+    streams: BoxStream<'static, (Responder, Receiver)>,
+}
+
+/// The state that the requests of one connection share.
+struct Session {
+    service: Arc<dyn LinkService>,
+    peer: PeerIdentity,
+    budget: Arc<PeerBudget>,
+    inflater: Inflater,
+}
+
+/// Serves the requests of a connection. An error is the reason for which it has to be closed.
+async fn serve(
+    Authenticated { address, chain, trust, mut streams }: Authenticated,
+    shared: Arc<Shared>,
+    shutdown: Shutdown,
+) -> Result<(), &'static str> {
     let Some(Certified { name, key, validity }) = chain.first().and_then(Certified::read) else {
-        connection.close(1u8.into(), b"the certificate does not name a node");
-        return shared.log_refusal(address, "the certificate does not name a node");
+        let reason = "the certificate does not name a node";
+        shared.log_refusal(address, reason);
+        return Err(reason);
     };
     debug!(%address, peer = %name, "connected");
-    let budget = shared.memory.connect(&name, &connection);
-    let peer = Arc::new(PeerIdentity { name, key });
+    let evicted = Arc::new(Notify::new());
+    let session = Arc::new(Session {
+        service: shared.service.clone(),
+        budget: shared.memory.connect(&name, &evicted),
+        peer: PeerIdentity { name, key },
+        inflater: Inflater::default(),
+    });
     let mut requests = FuturesUnordered::new();
     // A certificate is still valid during the second that it names as its last.
     let expires = UNIX_EPOCH + Duration::from_secs(validity.expires_s.unsigned_abs() + 1);
-    let mut expired =
-        Box::pin(sleep(expires.duration_since(SystemTime::now()).unwrap_or_default()));
-    let mut withdrawn = Box::pin(trust.until_withdrawn(&chain[0], &chain[1..]));
+    let mut must_close = Box::pin(async {
+        tokio::select! {
+            biased;
+            () = sleep(expires.duration_since(SystemTime::now()).unwrap_or_default()) => "the certificate has expired",
+            () = trust.until_withdrawn(&chain[0], &chain[1..]) => "the CA was withdrawn",
+            () = evicted.notified() => "this edge has too many connections",
+            () = session.inflater.broken() => "a compressed request has failed",
+        }
+    });
     loop {
         let stream = tokio::select! {
             () = shutdown.requested() => break,
-            () = &mut expired => return connection.close(1u8.into(), b"the certificate has expired"),
-            () = &mut withdrawn => return connection.close(1u8.into(), b"the CA was withdrawn"),
-            stream = connection.accept_bi() => stream,
+            reason = &mut must_close => return Err(reason),
+            stream = streams.next() => stream,
             Some(_) = requests.next() => continue,
         };
         // When the connection ends, so do its requests: the peer sends them again.
-        let Ok((send, receive)) = stream else { return };
-        let peer = peer.clone();
-        let budget = budget.clone();
-        let shared = shared.clone();
+        let Some((responder, receiver)) = stream else { return Ok(()) };
+        // In HTTP/2, a stream that is reset makes way for another one at once.
+        if requests.len() > 2 * MAX_REQUESTS as usize {
+            return Err("too many requests were cancelled");
+        }
+        let session = session.clone();
         requests.push(Task::spawn("a request on the link", async move {
-            if let Err(error) = shared.answer(&peer, &budget, send, receive).await {
-                debug!(peer = %peer.name, "a request broke: {error}");
+            if let Err(error) = session.answer(responder, receiver).await {
+                debug!(peer = %session.peer.name, "a request broke: {error}");
             }
         }));
     }
     while requests.next().await.is_some() {}
+    Ok(())
 }
 
-impl Shared {
-    async fn answer(
-        &self,
-        peer: &PeerIdentity,
-        budget: &PeerBudget,
-        mut send: SendStream,
-        mut receive: RecvStream,
-    ) -> io::Result<()> {
-        let lengths = frame::read_lengths(&mut receive, frame::MAX_REQUEST_BYTES).await?;
-        if lengths.bulk > 0 && self.service.is_removed(peer) {
+impl Session {
+    async fn answer(&self, responder: Responder, mut receiver: Receiver) -> io::Result<()> {
+        let Session { service, peer, budget, inflater } = self;
+        let lengths = frame::read_lengths(&mut receiver, frame::MAX_REQUEST_BYTES).await?;
+        if lengths.bulk > 0 && service.is_removed(peer) {
             return Err(io::Error::other("the node was removed"));
         }
         let bytes = lengths.message + lengths.bulk;
@@ -219,8 +294,13 @@ impl Shared {
         if lengths.message > SMALL_BYTES {
             received = Some(budget.receive(bytes).await?);
         }
-        let message = timeout(BULK_TIMEOUT, frame::read_message(&mut receive, lengths.message));
+        let message = timeout(CHUNK_TIMEOUT, frame::read_message(&mut receiver, lengths.message));
         let request: LinkRequest = message.await.map_err(io::Error::other)??;
+        // A request takes no memory before its turn, since an earlier one may need that.
+        let mut turn = match request.compressed {
+            Some(header) => Some(inflater.turn(header).await?),
+            None => None,
+        };
         if received.is_none() && lengths.bulk > 0 {
             received = Some(match request.kind {
                 Some(RequestKind::Forward(_) | RequestKind::Relay(_)) if peer.name.is_core() => {
@@ -229,35 +309,60 @@ impl Shared {
                 _ => budget.receive(bytes).await?,
             });
         }
-        let bulk = timeout(BULK_TIMEOUT, frame::read_bytes(&mut receive, lengths.bulk));
-        let bulk = bulk.await.map_err(io::Error::other)??;
-        let inflated =
-            match request.kind.as_ref().map(|kind| self.service.inflated_bytes(kind, &bulk)) {
-                None | Some(0) => None,
-                Some(bytes) => Some(budget.inflate(bytes).await),
-            };
+        let mut bulk = read_bulk(&mut receiver, lengths.bulk).await?;
+        let mut sender = responder.acknowledge()?;
+        let mut inflated_bytes = 0;
+        if let Some(turn) = &mut turn {
+            bulk = turn.inflate(&bulk)?;
+            inflated_bytes = bulk.len();
+        }
+        inflated_bytes +=
+            request.kind.as_ref().map_or(0, |kind| service.inflated_bytes(kind, &bulk));
+        let inflated = match inflated_bytes {
+            0 => None,
+            bytes => Some(budget.inflate(bytes).await),
+        };
+        // The turn ends only now, so each connection has at most one request without a permit.
+        if let Some(turn) = turn {
+            turn.end();
+        }
         let kind = match request.kind {
-            _ if request.to.is_some_and(|to| to != self.service.core_id()) => {
-                ResponseKind::Elsewhere(
-                    "another core, or a new data folder, has its address now".into(),
-                )
-            }
+            _ if request.to.is_some_and(|to| to != service.core_id()) => ResponseKind::Elsewhere(
+                "another core, or a new data folder, has its address now".into(),
+            ),
             Some(kind) => tokio::select! {
-                kind = self.service.answer(peer, kind, bulk) => kind,
-                // The peer no longer waits for the response.
-                _ = send.stopped() => return Ok(()),
+                kind = service.answer(peer, kind, bulk) => kind,
+                () = sender.cancelled() => return Ok(()),
             },
             None => ResponseKind::Rejected(
                 "this core does not know the request: run the same release on all nodes".into(),
             ),
         };
         drop((received, inflated));
-        frame::write(&mut send, &LinkResponse { kind: Some(kind) }, Bytes::new()).await?;
-        // The stream is open until the peer has the whole response.
-        let _ = send.stopped().await;
+        let response = LinkResponse { kind: Some(kind) };
+        if request.compressed.is_some() {
+            let compressed = compress_response(&response.encode_to_vec())?;
+            sender.write(frame::head(&LinkResponse::default(), compressed.len())).await?;
+            sender.write(compressed).await?;
+        } else {
+            sender.write(frame::head(&response, 0)).await?;
+        }
+        sender.finish()?;
+        sender.linger().await;
         Ok(())
     }
+}
 
+/// A thin line may take any time, as long as the data keeps coming.
+async fn read_bulk(receiver: &mut Receiver, length: usize) -> io::Result<Bytes> {
+    let mut bulk = vec![0; length];
+    for chunk in bulk.chunks_mut(CHUNK_BYTES) {
+        timeout(CHUNK_TIMEOUT, receiver.read_exact(chunk)).await.map_err(io::Error::other)??;
+    }
+    Ok(bulk.into())
+}
+
+impl Shared {
     fn log_refusal(&self, address: SocketAddr, reason: &str) {
         let mut logged = self.logged.lock();
         if logged.is_none_or(|last| last.elapsed() >= LOG_EVERY) {

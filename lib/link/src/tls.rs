@@ -21,15 +21,19 @@ use crate::budget::CONNECTION_WINDOW_BYTES;
 use crate::pki::{LEEWAY, NodeKey, PeerName};
 
 /// The protocol's name in the TLS handshake. Other versions get another name.
-const ALPN: &[u8] = b"tributary/1";
-/// A connection without any response for this long is dead.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
-const KEEP_ALIVE: Duration = Duration::from_millis(500);
+pub(crate) const ALPN: &[u8] = b"tributary/1";
+/// A connection between cores is dead after this long without any response.
+const CORE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+const CORE_KEEP_ALIVE: Duration = Duration::from_millis(500);
+/// The same for an edge, which may be three seconds away and pays for each byte. It notices a dead
+/// core after 4 to 6 seconds, or after three times QUIC's probe timeout if that is longer.
+pub(crate) const EDGE_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const EDGE_KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The round trip that QUIC assumes at first. It repeats an unanswered first packet after three
 /// times as long.
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// The number of requests that a peer may have under way.
-const MAX_REQUESTS: u32 = 1024;
+pub(crate) const MAX_REQUESTS: u32 = 1024;
 
 /// The credentials with which a node authenticates itself and verifies others.
 #[derive(Clone, Debug)]
@@ -37,13 +41,15 @@ pub struct Identity {
     name: PeerName,
     /// All clones share the certificate, so that a renewal reaches every link.
     credentials: watch::Sender<Credentials>,
-    transport: Arc<quinn::TransportConfig>,
+    congestion_control: CongestionControl,
 }
 
 #[derive(Clone, Debug)]
 struct Credentials {
     client: quinn::ClientConfig,
     server: quinn::ServerConfig,
+    tls_client: Arc<ClientConfig>,
+    tls_server: Arc<ServerConfig>,
     verifier: Arc<dyn ClientCertVerifier>,
     key: Fingerprint,
     validity: Validity,
@@ -107,7 +113,8 @@ impl Identity {
         // A resumed session would stand for the certificate with which it began, also after a
         // renewal.
         server.send_tls13_tickets = 0;
-        let server = QuicServerConfig::try_from(server).map_err(tls)?;
+        let tls_server = Arc::new(server);
+        let server = QuicServerConfig::try_from(tls_server.clone()).map_err(tls)?;
         let server = quinn::ServerConfig::with_crypto(Arc::new(server));
 
         let mut client = ClientConfig::builder_with_provider(provider)
@@ -117,21 +124,24 @@ impl Identity {
             .with_client_auth_cert(chain, key)
             .map_err(tls)?;
         client.alpn_protocols = vec![ALPN.to_vec()];
-        let client = QuicClientConfig::try_from(client).map_err(tls)?;
+        let tls_client = Arc::new(client);
+        let client = QuicClientConfig::try_from(tls_client.clone()).map_err(tls)?;
         let client = quinn::ClientConfig::new(Arc::new(client));
         let credentials = watch::Sender::new(Credentials {
             client,
             server,
+            tls_client,
+            tls_server,
             verifier,
             key: fingerprint,
             validity,
         });
-        Ok(Identity { name, credentials, transport: transport(CongestionControl::Cubic) })
+        Ok(Identity { name, credentials, congestion_control: CongestionControl::Cubic })
     }
 
     #[must_use]
     pub fn with_congestion_control(self, control: CongestionControl) -> Self {
-        Identity { transport: transport(control), ..self }
+        Identity { congestion_control: control, ..self }
     }
 
     /// Uses the certificate of `new` for all later connections. An endpoint needs the new
@@ -158,10 +168,11 @@ impl Identity {
         &self.name
     }
 
-    /// The configuration of an endpoint that accepts connections.
+    /// The configuration of an endpoint that accepts connections. The clients send the keep-alives,
+    /// and the shorter idle timeout of the two sides applies.
     pub fn server_config(&self) -> quinn::ServerConfig {
         let mut server = self.credentials.borrow().server.clone();
-        server.transport_config(self.transport.clone());
+        server.transport_config(Arc::new(self.transport(EDGE_IDLE_TIMEOUT)));
         server
     }
 
@@ -169,10 +180,41 @@ impl Identity {
         TrustWatch(self.credentials.subscribe())
     }
 
-    pub(crate) fn client_config(&self) -> quinn::ClientConfig {
+    pub(crate) fn quic_client_config(&self) -> quinn::ClientConfig {
+        let is_core = self.name.is_core();
+        let mut transport =
+            self.transport(if is_core { CORE_IDLE_TIMEOUT } else { EDGE_IDLE_TIMEOUT });
+        transport.keep_alive_interval(Some(if is_core {
+            CORE_KEEP_ALIVE
+        } else {
+            EDGE_KEEP_ALIVE
+        }));
+        // A core inflates the requests of an edge in order, so they should arrive in order.
+        transport.send_fairness(is_core);
         let mut client = self.credentials.borrow().client.clone();
-        client.transport_config(self.transport.clone());
+        client.transport_config(Arc::new(transport));
         client
+    }
+
+    pub(crate) fn tls_client_config(&self) -> Arc<ClientConfig> {
+        self.credentials.borrow().tls_client.clone()
+    }
+
+    pub(crate) fn tls_server_config(&self) -> Arc<ServerConfig> {
+        self.credentials.borrow().tls_server.clone()
+    }
+
+    fn transport(&self, idle_timeout: Duration) -> quinn::TransportConfig {
+        let mut transport = quinn::TransportConfig::default();
+        transport.max_idle_timeout(Some(idle_timeout.try_into().expect("some seconds")));
+        transport
+            .max_concurrent_bidi_streams(MAX_REQUESTS.into())
+            .max_concurrent_uni_streams(0u8.into());
+        transport.initial_rtt(INITIAL_ROUND_TRIP).receive_window(CONNECTION_WINDOW_BYTES.into());
+        if self.congestion_control == CongestionControl::Bbr {
+            transport.congestion_controller_factory(Arc::new(BbrConfig::default()));
+        }
+        transport
     }
 }
 
@@ -211,20 +253,6 @@ fn link_provider() -> Arc<CryptoProvider> {
 
 pub(crate) fn tls(error: impl std::fmt::Display) -> IdentityError {
     IdentityError::Tls(error.to_string())
-}
-
-fn transport(control: CongestionControl) -> Arc<quinn::TransportConfig> {
-    let mut transport = quinn::TransportConfig::default();
-    let idle = IDLE_TIMEOUT.try_into().expect("some seconds");
-    transport.max_idle_timeout(Some(idle)).keep_alive_interval(Some(KEEP_ALIVE));
-    transport
-        .max_concurrent_bidi_streams(MAX_REQUESTS.into())
-        .max_concurrent_uni_streams(0u8.into());
-    transport.initial_rtt(INITIAL_ROUND_TRIP).receive_window(CONNECTION_WINDOW_BYTES.into());
-    if control == CongestionControl::Bbr {
-        transport.congestion_controller_factory(Arc::new(BbrConfig::default()));
-    }
-    Arc::new(transport)
 }
 
 impl Certified {

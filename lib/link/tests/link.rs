@@ -2,15 +2,19 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio_rustls::LazyConfigAcceptor;
 use tributary_link::pki::{CertificateAuthority, NodeKey};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{
-    Identity, Link, LinkError, LinkServer, LinkService, PeerIdentity, ProtocolErrors, RequestMemory,
+    Addresses, ByteStream, Identity, Link, LinkError, LinkServer, LinkService, Network,
+    PeerIdentity, ProtocolErrors, RequestMemory, TcpAcceptor, Transport,
 };
 use tributary_proto::link::{Identify, ReadFile, RequestKind, ResponseKind};
 use tributary_runtime::{MetricValue, Shutdown};
@@ -56,17 +60,73 @@ const ANYWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCA
 fn serve(identity: &Identity, at: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     let endpoint = Endpoint::server(identity.server_config(), at).expect("binds");
     let address = endpoint.local_addr().expect("bound");
+    (address, serve_on(endpoint, identity).1)
+}
+
+fn serve_on(endpoint: Endpoint, identity: &Identity) -> (TcpAcceptor, watch::Sender<bool>) {
     let (stop, shutdown) = Shutdown::channel();
-    let server =
-        LinkServer::new(endpoint, identity.clone(), RequestMemory::default(), Arc::new(Echo));
+    let (acceptor, tcp) = TcpAcceptor::new(identity.clone());
+    let memory = RequestMemory::default();
+    let server = LinkServer::new(endpoint, tcp, identity.clone(), memory, Arc::new(Echo));
     tokio::spawn(server.run(shutdown));
-    (address, stop)
+    (acceptor, stop)
+}
+
+/// Serves both transports.
+async fn serve_both(identity: &Identity) -> (Addresses, watch::Sender<bool>) {
+    let endpoint = Endpoint::server(identity.server_config(), ANYWHERE).expect("binds");
+    let listener = TcpListener::bind(ANYWHERE).await.expect("binds");
+    let [quic, tcp] = [endpoint.local_addr(), listener.local_addr()]
+        .map(|address| vec![address.expect("bound").to_string()]);
+    let (acceptor, stop) = serve_on(endpoint, identity);
+    tokio::spawn(async move {
+        while let Ok((stream, address)) = listener.accept().await {
+            if let Ok(start) = LazyConfigAcceptor::new(Default::default(), stream).await {
+                acceptor.accept(start, address).await;
+            }
+        }
+    });
+    (Addresses { quic, tcp }, stop)
+}
+
+/// Loopback, where UDP can be switched off.
+#[derive(Clone, Default)]
+struct Loopback {
+    lacks_udp: Arc<AtomicBool>,
+}
+
+#[async_trait]
+impl Network for Loopback {
+    fn quic_endpoint(&self) -> std::io::Result<Endpoint> {
+        if self.lacks_udp.load(Ordering::SeqCst) {
+            return Err(std::io::ErrorKind::PermissionDenied.into());
+        }
+        Endpoint::client(ANYWHERE)
+    }
+
+    async fn connect_tcp(&self, address: &str) -> std::io::Result<Box<dyn ByteStream>> {
+        Ok(Box::new(TcpStream::connect(address).await?))
+    }
 }
 
 fn link(identity: Identity, addresses: &[SocketAddr]) -> Link {
-    let addresses = addresses.iter().map(ToString::to_string).collect();
-    let endpoint = Endpoint::client(ANYWHERE).expect("binds");
-    Link::new(endpoint, identity, addresses, Duration::from_secs(2), ProtocolErrors::default())
+    let addresses = Vec::from_iter(addresses.iter().map(ToString::to_string));
+    Link::new(
+        Loopback::default(),
+        identity,
+        addresses,
+        Duration::from_secs(2),
+        ProtocolErrors::default(),
+    )
+}
+
+fn link_over(transport: Transport, identity: Identity, mut addresses: Addresses) -> Link {
+    match transport {
+        Transport::Quic => addresses.tcp.clear(),
+        Transport::Tcp => addresses.quic.clear(),
+    }
+    let timeout = Duration::from_secs(30);
+    Link::new(Loopback::default(), identity, addresses, timeout, ProtocolErrors::default())
 }
 
 async fn ask(link: &Link, bulk: usize) -> Result<String, LinkError> {
@@ -92,12 +152,64 @@ async fn an_answer_to_another_request_is_an_error_that_is_counted() {
 #[tokio::test]
 async fn requests_are_answered_with_the_name_in_the_certificate() {
     let ca = ca();
-    let (address, _stop) = serve(&identity(&ca, "core/a"), ANYWHERE);
-    let link = link(identity(&ca, "edge/b"), &[address]);
-    assert_eq!(ask(&link, 0).await.expect("answers"), "edge/b ReadFile 0");
-    let both = tokio::join!(ask(&link, 3 << 20), ask(&link, 5));
-    assert_eq!(both.0.expect("answers"), "edge/b ReadFile 3145728");
-    assert_eq!(both.1.expect("answers"), "edge/b ReadFile 5");
+    let (addresses, _stop) = serve_both(&identity(&ca, "core/a")).await;
+    for transport in [Transport::Quic, Transport::Tcp] {
+        let link = link_over(transport, identity(&ca, "edge/b"), addresses.clone());
+        assert_eq!(ask(&link, 0).await.expect("answers"), "edge/b ReadFile 0");
+        let both = tokio::join!(ask(&link, 3 << 20), ask(&link, 5));
+        assert_eq!(both.0.expect("answers"), "edge/b ReadFile 3145728");
+        assert_eq!(both.1.expect("answers"), "edge/b ReadFile 5");
+        assert!(link.status().sent_bytes > 3 << 20);
+    }
+}
+
+#[tokio::test]
+async fn compressed_requests_that_run_together_take_few_bytes() {
+    let ca = ca();
+    let (addresses, _stop) = serve_both(&identity(&ca, "core/a")).await;
+    for transport in [Transport::Quic, Transport::Tcp] {
+        let link = link_over(transport, identity(&ca, "edge/b"), addresses.clone());
+        let ask = |bulk: usize| link.ask_compressed(ReadFile::default(), vec![7; bulk].into());
+        let lengths = Vec::from_iter((0..20).map(|number| number * 50_000));
+        let answers = futures::future::join_all(lengths.iter().copied().map(ask)).await;
+        for (length, answer) in lengths.iter().zip(answers) {
+            assert_eq!(answer.expect("answers"), format!("edge/b ReadFile {length}"));
+        }
+        assert!(link.status().sent_bytes < 50_000, "{:?}", link.status());
+    }
+}
+
+#[tokio::test]
+async fn a_link_falls_back_to_tcp_and_returns_to_quic() {
+    let ca = ca();
+    let (addresses, _stop) = serve_both(&identity(&ca, "core/a")).await;
+    let network = Loopback { lacks_udp: Arc::new(true.into()) };
+    let own = identity(&ca, "edge/b");
+    let timeout = Duration::from_secs(30);
+    let link = Link::new(network.clone(), own, addresses, timeout, ProtocolErrors::default());
+    for expected in [Transport::Tcp, Transport::Quic] {
+        ask(&link, 0).await.expect("answers");
+        assert_eq!(link.status().connection.expect("it is connected").0, expected);
+        network.lacks_udp.store(false, Ordering::SeqCst);
+        link.return_to_preferred(ReadFile::default()).await;
+    }
+}
+
+#[tokio::test]
+async fn tcp_refuses_a_stranger_on_either_side() {
+    let ours = ca();
+    let theirs = ca();
+    let (addresses, _stop) = serve_both(&identity(&ours, "core/a")).await;
+    let refused = async |identity| {
+        let link = link_over(Transport::Tcp, identity, addresses.clone());
+        ask(&link, 0).await.expect_err("refused").to_string()
+    };
+    let intercepted = refused(identity(&theirs, "edge/b")).await;
+    assert!(intercepted.contains("intercepts TLS"), "{intercepted}");
+    // This edge trusts the core, so only the core can refuse.
+    let forged =
+        CertificateAuthority { certificate: theirs.certificate + &ours.certificate, ..theirs };
+    refused(identity(&forged, "edge/b")).await;
 }
 
 #[tokio::test]
@@ -143,11 +255,7 @@ async fn a_withdrawal_ends_the_connection_of_a_certificate_from_the_old_key() {
     let new = old.successor(now_ms()).expect("creates");
     let own = identity(&new, "core/a");
     let endpoint = Endpoint::server(own.server_config(), ANYWHERE).expect("binds");
-    let (_stop, shutdown) = Shutdown::channel();
-    tokio::spawn(
-        LinkServer::new(endpoint.clone(), own.clone(), RequestMemory::default(), Arc::new(Echo))
-            .run(shutdown),
-    );
+    let _serving = serve_on(endpoint.clone(), &own);
     // The thief trusts the new CA, so only the core can refuse.
     let stolen = CertificateAuthority { certificate: old.certificate + &new.certificate, ..old };
     let thief = link(identity(&stolen, "core/b"), &[endpoint.local_addr().expect("bound")]);

@@ -32,7 +32,7 @@ async fn handshake_as(
     let acceptor = TlsAcceptor::new(&TlsPolicy::Required(certificates, None), Alpn::Http2);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let stream = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
-    let accepted = acceptor.accept(listener.accept().await.expect("accepts").0);
+    let accepted = acceptor.accept(listener.accept().await.expect("accepts").0, None);
     let ca = TrustedCas::from_pem(&trusted.certificate).expect("is PEM");
     let (_, connected) = tokio::join!(accepted, connect(stream, ca, host, Alpn::Http2));
     connected.map(drop).map_err(|error| error.to_string())

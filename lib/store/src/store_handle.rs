@@ -62,10 +62,29 @@ impl StoreHandle {
         shard: ShardId,
         proposed: impl Into<ShardCommand>,
     ) -> Result<Ack, ProposeError> {
+        self.shard(shard)?.propose(self.timestamped(proposed.into())).await
+    }
+
+    /// Proposes messages in order, without waiting in between, so that they share entries of the log.
+    pub async fn propose_in_order(
+        &self,
+        shard: ShardId,
+        messages: &[ProducerMessage],
+    ) -> Vec<Result<Ack, ProposeError>> {
+        let shard = match self.shard(shard) {
+            Ok(shard) => shard,
+            Err(error) => return vec![Err(error); messages.len()],
+        };
+        let mut queued = Vec::new();
+        for message in messages {
+            queued.push(shard.enqueue(self.timestamped(message.clone().into())).await);
+        }
+        join_all(queued).await
+    }
+
+    fn timestamped(&self, command: ShardCommand) -> TimestampedCommand {
         let received_ms = self.clock.as_ref().map_or(i64::MAX, |clock| clock.now_ms());
-        self.shard(shard)?
-            .propose(TimestampedCommand { command: proposed.into(), received_ms })
-            .await
+        TimestampedCommand { command, received_ms }
     }
 
     /// Deletes the matching data in a range of event time: windows of groups, and samples of
@@ -241,6 +260,14 @@ impl Shards for StoreHandle {
 
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
         StoreHandle::propose(self, shard, message).await
+    }
+
+    async fn propose_run(
+        &self,
+        shard: ShardId,
+        batches: &[ProducerMessage],
+    ) -> Vec<Result<Ack, ProposeError>> {
+        self.propose_in_order(shard, batches).await
     }
 }
 

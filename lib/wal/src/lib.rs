@@ -38,6 +38,7 @@ use std::fmt;
 mod error;
 pub mod injected_bugs;
 pub mod message;
+pub mod packed_bundle;
 mod read_ahead;
 mod reader;
 mod record;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tributary_link::pki::{CORE_DNS_NAME, TrustedCas};
-use tributary_link::tcp::{self, Alpn};
+use tributary_link::tcp::{self, Alpn, SystemNetwork};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes one connection: with TLS if there is a `ca`, whose certificate the core must have. Errors
 /// say what is wrong.
@@ -20,19 +20,25 @@ pub async fn connect(address: &str, ca: Option<TrustedCas>) -> Result<Channel> {
     if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
         bail!("{address:?} is not the address of an admin port, such as localhost:7444");
     }
-    let found = lookup_host(address)
-        .await
-        .with_context(|| format!("the name in {address} cannot be resolved"))?;
-    let found = Vec::from_iter(found);
-    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(&found[..])).await;
-    let stream = stream.unwrap_or_else(|late| Err(late.into()));
-    let stream = stream.with_context(|| format!("cannot reach a core at {address}: it is not running, or a firewall blocks TCP to this port"))?;
-    stream.set_nodelay(true)?;
-    let Some(ca) = ca else { return channel(stream).await };
-    let stream =
-        timeout(CONNECT_TIMEOUT, Box::pin(tcp::connect(stream, ca, CORE_DNS_NAME, Alpn::Http2)))
-            .await;
-    let stream = stream.with_context(|| {
+    // Without TLS, a proxy would see the API key.
+    let Some(ca) = ca else { return channel(tcp::connect_directly(address).await?).await };
+    let network = SystemNetwork::from_env();
+    let failure = match secure(network.connect(address).await?, address, ca).await {
+        Ok(channel) => return Ok(channel),
+        Err(failure) => failure,
+    };
+    // The proxy may intercept TLS, and be meant only for the internet.
+    if network.proxy_for(address).is_some()
+        && let Ok(stream) = tcp::connect_directly(address).await
+    {
+        return secure(stream, address, ca).await;
+    }
+    Err(failure)
+}
+
+async fn secure(stream: TcpStream, address: &str, ca: TrustedCas) -> Result<Channel> {
+    let handshake = Box::pin(tcp::connect(stream, ca, CORE_DNS_NAME, Alpn::Http2));
+    let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.with_context(|| {
         format!(
             "the core at {address} does not answer: it may still be starting, as its log would say"
         )

@@ -42,7 +42,7 @@ pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal};
 pub use sections::forwarding::{Destination, Forwarding, Protocol, WhenFull};
 pub use sections::kafka::{InitialOffset, Kafka, MessageEncoding, Source};
 pub use sections::kubernetes::Kubernetes;
-pub use sections::link::Link;
+pub use sections::link::{Link, LinkTransport};
 pub use sections::listen::{ClientCertificates, Listen, ListenAddress, RequireApiKeys, Tls};
 pub use sections::log::{Format, InvalidFormat, Level, Log};
 pub use sections::names::Names;

@@ -4,18 +4,19 @@ use anyhow::{Context, Result, bail};
 use tributary_core::LinkPort;
 use tributary_identity::NodeIdentity;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{ProtocolErrors, RequestMemory};
+use tributary_link::{ProtocolErrors, RequestMemory, TcpAcceptor};
 use tributary_raft::CoreOptions;
 
 use crate::process::Process;
 use crate::process::ports::with_port;
 
 /// Opens the port, and sets the addresses in `options` at which other nodes reach this core.
+/// The admin port has to pass the TCP connections of edges to the acceptor.
 pub(super) fn listen(
     process: &Process,
     identity: &NodeIdentity,
     options: &mut CoreOptions,
-) -> Result<LinkPort> {
+) -> Result<(LinkPort, TcpAcceptor)> {
     let ports = process.endpoints().ports();
     let address = ports.link.socket();
     if let Some(host) = &process.options().advertise {
@@ -43,5 +44,7 @@ pub(super) fn listen(
     let memory = RequestMemory::new(process.budgets().link_bytes);
     let budgets = memory.budgets();
     process.registry().add_budgets(move || budgets.clone());
-    Ok(LinkPort { endpoint, memory, protocol_errors, middleware: Box::new(|service| service) })
+    let (acceptor, tcp) = TcpAcceptor::new(identity.link.clone());
+    let middleware = Box::new(|service| service);
+    Ok((LinkPort { endpoint, tcp, memory, protocol_errors, middleware }, acceptor))
 }

@@ -20,7 +20,7 @@ const TABLE_HEADER: &str = "
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
 /// once it evaluates rules, rejects data or fills its disk.
-const OF_CLUSTERS: [&str; 29] = [
+const OF_CLUSTERS: [&str; 32] = [
     "tributary_incidents_ongoing",
     "tributary_incident_search_lag_seconds",
     "tributary_incident_search_bytes",
@@ -50,6 +50,9 @@ const OF_CLUSTERS: [&str; 29] = [
     "tributary_upgrade_lock_held",
     "tributary_upgrade_failed_releases",
     "tributary_link_protocol_errors_total",
+    "tributary_link_sent_bytes_total",
+    "tributary_link_received_bytes_total",
+    "tributary_link_uses_tcp",
 ];
 
 /// The prefixes of the metrics that need a destination or a source.

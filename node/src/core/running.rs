@@ -10,6 +10,7 @@ use tributary_api::Workers;
 use tributary_config::Config;
 use tributary_control::HaPairs;
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Executor};
+use tributary_link::TcpAcceptor;
 use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_metadata::{Membership, Settings};
 use tributary_model::Labels;
@@ -37,6 +38,8 @@ pub(super) struct CoreProcess {
     pub(super) profile: Profile,
     pub(super) process: Process,
     pub(super) core: Core,
+    /// It is `None` if no other node can reach this core.
+    pub(super) link_acceptor: Option<TcpAcceptor>,
     /// The handler of remote write, for the API port and the OTLP/HTTP port.
     pub(super) remote_write: WriteHandler,
     /// The threads that run queries, and the reads of other cores for theirs.
@@ -77,7 +80,8 @@ impl CoreProcess {
             tributary_api::Options::default().max_running + process.config().query.thread_count();
         let query_workers = Workers::start("queries", threads, QUERY_NICE)
             .context("cannot start the threads for queries")?;
-        let core = Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
+        let (core, link_acceptor) =
+            Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
         log_membership(process.config(), &core.handle().cluster.membership(), is_peer);
         observe(&mut process, core.handle());
         let elector = Arc::new(HaPairs(core.handle().cluster.clone()));
@@ -86,6 +90,7 @@ impl CoreProcess {
             profile,
             process,
             core,
+            link_acceptor,
             remote_write,
             query_workers,
             draining_stage: TaskGroup::default(),
@@ -125,13 +130,14 @@ async fn start_core(
     profile: Profile,
     process: &mut Process,
     query_workers: Workers,
-) -> Result<Core> {
+) -> Result<(Core, Option<TcpAcceptor>)> {
     let rules = rules::options(process)?;
     let config = process.config();
     let mut member = options::core(config, profile.shards);
     member.access = process.access();
     let of_peer = if profile.has(Role::Peer) { process.endpoints().identity() } else { None };
     let link = of_peer.map(|identity| link::listen(process, identity, &mut member)).transpose()?;
+    let (link, link_acceptor) = link.unzip();
     // On the threads of the API, a rule would wait for all running queries each time that it
     // yields.
     let rule_workers = Workers::start("rules", config.query.thread_count(), 0)
@@ -170,7 +176,7 @@ async fn start_core(
         let reader = backup::follow_keys(file, bucket.keys.clone());
         process.input_stage().spawn_endless("the reader of backup.encryption_key_file", reader);
     }
-    match Core::start(environment, options).await {
+    match Core::start(environment, options).await.map(|core| (core, link_acceptor)) {
         Err(error @ (CoreError::Disk(_) | CoreError::DamagedMetadata)) => {
             Err(error).context(process.folder().cannot_open())
         }

@@ -41,11 +41,15 @@ impl ServerListeners {
     pub(super) async fn bind(ports: &Ports) -> Result<Self> {
         let mut api = listen(ports.api, "Prometheus API").await?;
         api.extend(listen(ports.api_victoriametrics, "Prometheus API, second port").await?);
+        let mut admin = listen(ports.admin, "admin API").await?;
+        if let Some(extra) = ports.admin_extra {
+            admin.extend(listen(extra, "admin API, second port").await?);
+        }
         Ok(ServerListeners {
             api,
             self_metrics: listen(ports.self_metrics, "self-metrics").await?,
             span_metrics: listen(ports.span_metrics, "span metrics").await?,
-            admin: listen(ports.admin, "admin API").await?,
+            admin,
         })
     }
 }
@@ -136,7 +140,9 @@ impl CoreProcess {
         let router = audited(service.router(pod_joins, sign_in), &self.core.handle().cluster);
         let router = Guard { keys, ..process.endpoints().guard().clone() }
             .protect_grpc(router, admin::permission_of);
-        let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
+        let link = self.link_acceptor.clone();
+        let grpc =
+            http::Options { protocol: Protocol::Grpc, tls, link, ..http::Options::default() };
         process
             .input_stage()
             .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));

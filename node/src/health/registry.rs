@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tributary_admin_proto::ClusterHealth;
 use tributary_control::ClusterStatus;
+use tributary_edge::EdgeMetrics;
 use tributary_runtime::Clock;
 
 use super::cluster::ClusterCheck;
@@ -39,6 +40,8 @@ struct Shared {
     awaited: Mutex<BTreeMap<&'static str, String>>,
     components: Mutex<Vec<WatchedComponent>>,
     cluster: OnceLock<ClusterCheck>,
+    /// The metrics of an edge that sends over the link.
+    delivery: OnceLock<Arc<EdgeMetrics>>,
 }
 
 struct WatchedComponent {
@@ -70,6 +73,7 @@ impl Health {
                 awaited: Default::default(),
                 components: Default::default(),
                 cluster: OnceLock::new(),
+                delivery: OnceLock::new(),
             }),
         }
     }
@@ -109,6 +113,15 @@ impl Health {
         let check = Box::new(check);
         let health = ComponentHealth::Ok;
         self.shared.components.lock().push(WatchedComponent { name, check, health, since_ms });
+    }
+
+    pub fn watch_delivery(&self, metrics: Arc<EdgeMetrics>) {
+        self.shared.delivery.get_or_init(|| metrics);
+    }
+
+    /// Whether the cores have acknowledged a batch. Returns `None` on a core.
+    pub(super) fn has_delivered(&self) -> Option<bool> {
+        Some(self.shared.delivery.get()?.batches_acked.get() > 0)
     }
 
     pub fn watch_cluster(&self, status: ClusterStatus) {

@@ -35,12 +35,16 @@ pub(super) struct Brief {
     #[serde(flatten)]
     available: available::Report,
     healthy: bool,
+    /// Whether the cores have acknowledged a batch of this process. Only an edge has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delivered: Option<bool>,
     components: BTreeMap<String, Status>,
 }
 
 pub(super) fn brief(health: &Health) -> Brief {
     let Report { whole, components, .. } = report(health);
-    Brief { available: available::report(health), healthy: whole.healthy, components }
+    let delivered = health.has_delivered();
+    Brief { available: available::report(health), healthy: whole.healthy, delivered, components }
 }
 
 /// The node's status is that of its first degraded component, if there is one.

@@ -21,6 +21,7 @@ pub(crate) struct Ports {
     /// UDP, for other nodes.
     pub(crate) link: ListenAddress,
     pub(crate) admin: ListenAddress,
+    pub(crate) admin_extra: Option<ListenAddress>,
 }
 
 impl Ports {
@@ -48,6 +49,9 @@ impl Ports {
             health: port(&listen.health, 13133)?,
             link: port(&listen.link, 7443)?,
             admin: port(&listen.admin, 7444)?,
+            admin_extra: (!listen.admin_extra.is_empty())
+                .then(|| port(&listen.admin_extra, 0))
+                .transpose()?,
         })
     }
 
@@ -63,9 +67,11 @@ impl Ports {
             health: _,
             link,
             admin,
+            admin_extra,
         } = self;
         ![otlp_grpc, otlp_http, api, api_victoriametrics, self_metrics, span_metrics, link, admin]
             .into_iter()
+            .chain(admin_extra)
             .all(ListenAddress::is_loopback)
     }
 

@@ -127,6 +127,22 @@ pub struct EdgeSummary<'a> {
     waiting_bytes: u64,
     /// How far the edge's clock is ahead of the cluster time.
     clock_offset_ms: Option<i64>,
+    /// It is null for an edge of release 0.1.0, and for the edge of a core.
+    link: Option<EdgeLinkSummary>,
+}
+
+#[derive(Serialize, TS)]
+pub struct EdgeLinkSummary {
+    /// `quic` or `tcp`.
+    transport: &'static str,
+    round_trip_ms: f64,
+    /// The bytes since the edge has started.
+    sent_bytes: u64,
+    received_bytes: u64,
+    /// Whether the oldest batch in the edge's outbox has waited for over a minute.
+    has_backlog: bool,
+    /// How long that backlog will last at its present rate. It is null unless it shrinks.
+    catch_up_s: Option<u64>,
 }
 
 pub fn status_to_json(status: &StatusResponse) -> ClusterSummary<'_> {
@@ -249,5 +265,13 @@ pub fn edge_to_json(edge: &EdgeStatus) -> EdgeSummary<'_> {
         waiting_messages: edge.waiting_messages,
         waiting_bytes: edge.waiting_bytes,
         clock_offset_ms: edge.clock_offset_ms,
+        link: edge.link.map(|link| EdgeLinkSummary {
+            transport: if link.is_tcp { "tcp" } else { "quic" },
+            round_trip_ms: link.round_trip_us as f64 / 1000.0,
+            sent_bytes: link.sent_bytes,
+            received_bytes: link.received_bytes,
+            has_backlog: link.has_backlog,
+            catch_up_s: link.catch_up_s,
+        }),
     }
 }

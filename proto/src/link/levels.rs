@@ -22,7 +22,9 @@ pub enum UnfitBuild {
 
 impl Levels {
     /// The levels of this build. The oldest one stays at 1, so that every backup can be restored.
-    pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 1 };
+    pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 2 };
+    /// From this level on, an edge packs its bundles, and compresses them across requests.
+    pub const COMPRESSED_LINK: u32 = 2;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

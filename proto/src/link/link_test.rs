@@ -160,7 +160,7 @@ fn every_request_and_answer_survives_the_wire() {
     assert_eq!(names, RequestKind::NAMES, "each request needs an example");
     let refusals = [ResponseKind::Unavailable, ResponseKind::Rejected, ResponseKind::Elsewhere];
     for Exchange { request, answers, .. } in exchanges() {
-        assert_round_trip(LinkRequest { to: Some(7), kind: Some(request) });
+        assert_round_trip(LinkRequest { to: Some(7), compressed: None, kind: Some(request) });
         for answer in answers.into_iter().chain(refusals.map(|refusal| refusal("no".into()))) {
             assert_round_trip(LinkResponse { kind: Some(answer) });
         }

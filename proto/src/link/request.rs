@@ -113,7 +113,7 @@ impl Request for RequestKind {
 
 impl Relay {
     pub fn new(core: u64, traffic: u32, request: RequestKind) -> Self {
-        let request = LinkRequest { to: None, kind: Some(request) };
+        let request = LinkRequest { kind: Some(request), ..LinkRequest::default() };
         Relay { core, traffic, request: request.encode_to_vec().into() }
     }
 

@@ -20,6 +20,7 @@ use tributary_proto::link::{CoreIdentity, Join, RequestKind, ResponseKind};
 use tributary_runtime::ClusterClock;
 use tributary_store::Store;
 use tributary_wal::message::{inflated_bundle_bytes, inflated_bytes};
+use tributary_wal::packed_bundle::UNPACKED_MESSAGE_BYTES;
 
 use crate::adapter::metadata_replica::{METADATA_FILE, RULE_STATES_FILE};
 use crate::cluster::membership_error::MembershipError;
@@ -278,6 +279,9 @@ impl LinkService for LinkedCore {
     fn inflated_bytes(&self, request: &RequestKind, bulk: &[u8]) -> usize {
         match request {
             RequestKind::Propose(_) => inflated_bytes(bulk),
+            RequestKind::ProposeBundle(bundle) if bundle.is_packed => {
+                bundle.shards.len() * UNPACKED_MESSAGE_BYTES
+            }
             RequestKind::ProposeBundle(bundle) => inflated_bundle_bytes(bulk, bundle.shards.len()),
             _ => 0,
         }

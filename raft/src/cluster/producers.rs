@@ -43,6 +43,30 @@ impl Shards for Cluster {
         Ok(ack)
     }
 
+    async fn propose_run(
+        &self,
+        shard: ShardId,
+        batches: &[ProducerMessage],
+    ) -> Vec<Result<Ack, ProposeError>> {
+        let latest_ms = Some(self.now_ms() + MAX_WATERMARK_LEAD_MS);
+        if self.has_checked_time() && batches.iter().all(|batch| batch.watermark_ms() <= latest_ms)
+        {
+            let answers = self.store.propose_in_order(shard, batches).await;
+            if !answers.contains(&Ok(Ack::ProducerClosed)) {
+                return answers;
+            }
+        }
+        // The edge's clock may be wrong, which `propose` makes up for.
+        let mut answers = Vec::new();
+        for batch in batches {
+            answers.push(match answers.last() {
+                Some(failure @ Err(_)) => Clone::clone(failure),
+                _ => self.propose(shard, batch.clone()).await,
+            });
+        }
+        answers
+    }
+
     fn progress(&self, shard: ShardId) -> ShardProgress {
         self.groups.progress(shard)
     }

@@ -9,6 +9,7 @@ use tributary_backup::{BackupError, Gap, PendingRestore, Restore, RestoreTarget}
 use tributary_core::{Core, CoreError, CoreHandle, Environment, LinkPort, Options};
 use tributary_disk::DataDir;
 use tributary_identity::{JoinToken, Role};
+use tributary_link::TcpAcceptor;
 use tributary_model::{Duration, Tenant};
 use tributary_proto::link::Levels;
 use tributary_raft::{CoreOptions, MembershipError};
@@ -183,6 +184,8 @@ impl CoreSetup {
             config.address,
             Some(identity.link.server_config()),
         );
+        let (acceptor, tcp) = TcpAcceptor::new(identity.link.clone());
+        network::listen(&surroundings.network, config.address.ip(), acceptor);
         let options = self.options(config, &machine.name);
         let observed = surroundings.observed.clone();
         let machine = machine.clone();
@@ -190,6 +193,7 @@ impl CoreSetup {
         let appended = self.appended.clone();
         let link = Some(LinkPort {
             endpoint,
+            tcp,
             memory: Default::default(),
             protocol_errors: observed.protocol_errors,
             middleware: Box::new(|core| {

@@ -16,7 +16,7 @@ use tributary_forward::{
     SamplerOptions,
 };
 use tributary_identity::{JoinToken, Role, follow_cores, renew_as_edge};
-use tributary_link::Link;
+use tributary_link::{Addresses, Link, Transport};
 use tributary_model::{Labels, Signal, Tenant};
 use tributary_otlp::Config;
 use tributary_proto::ProducerId;
@@ -32,9 +32,10 @@ use super::machine::Machine;
 use super::surroundings::Surroundings;
 use crate::clock::{self, SteppingClock};
 use crate::disk::SimDisk;
+use crate::invariants;
+use crate::network::EdgeNetwork;
 use crate::oracle::{FUTURE_S, LATENESS_S};
 use crate::random::{between, one_of, pause};
-use crate::{invariants, network};
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// The limit is small, so that a stalled disk causes rejected requests.
@@ -62,6 +63,7 @@ pub(crate) struct Life {
     /// Every second edge forwards its requests.
     pub(crate) forwarding: Option<(ForwardingConsumer, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
+    link: Arc<Link>,
     pub(crate) producer: ProducerId,
     /// The simulated time at which the process started. Its producer has sent no watermark before.
     pub(crate) began_ms: i64,
@@ -100,6 +102,11 @@ impl EdgeNode {
         EdgeNode { machine, region, clock, destination }
     }
 
+    /// The transport of the link, if that is connected.
+    pub(crate) fn transport(&self) -> Option<Transport> {
+        Some(self.machine.life()?.link.status().connection?.0)
+    }
+
     /// Sends spans of the default tenant, until the edge has acknowledged them.
     pub(crate) async fn send(&self, body: Bytes) {
         loop {
@@ -126,10 +133,8 @@ impl EdgeSetup {
         let admin = AdminPorts { surroundings: self.surroundings.clone(), caller: machine.ip };
         let identity =
             admin.identity(Role::Edge, self.region, Some(self.token.clone()), None, &disk).await?;
-        let endpoint =
-            network::endpoint(network, (machine.ip, between(10_000..60_000) as u16).into(), None);
         let link = Arc::new(Link::new(
-            endpoint,
+            EdgeNetwork { network: network.clone(), ip: machine.ip },
             identity.link.clone(),
             self.link_addresses(&identity.credentials().cores),
             RESPONSE_TIMEOUT,
@@ -180,6 +185,7 @@ impl EdgeSetup {
             remote_write,
             forwarding,
             access,
+            link: link.clone(),
             producer,
             began_ms,
         });
@@ -203,10 +209,11 @@ impl EdgeSetup {
     }
 
     /// As in the binary, each edge prefers the cores in an order of its own.
-    fn link_addresses(&self, cores: &[CoreAddress]) -> Vec<String> {
+    fn link_addresses(&self, cores: &[CoreAddress]) -> Addresses {
         let mut addresses = Vec::from_iter(cores.iter().map(|core| core.link.clone()));
         addresses.sort_by_key(|address| xxh3_64((address.clone() + self.region).as_bytes()));
-        addresses
+        // A simulated core takes TCP connections on any port.
+        Addresses { quic: addresses.clone(), tcp: addresses }
     }
 
     async fn open_forwarder(

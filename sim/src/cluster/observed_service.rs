@@ -16,7 +16,8 @@ use tributary_proto::link::{RequestKind, ResponseKind};
 use tributary_proto::{
     BootId, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Timeline,
 };
-use tributary_wal::message::{decode_bundle, decode_message};
+use tributary_wal::message::decode_message;
+use tributary_wal::packed_bundle::messages_of;
 
 use super::machine::Machine;
 use super::surroundings::Surroundings;
@@ -136,7 +137,7 @@ impl ObservedService {
                 decode_message(&bulk).expect("edges send valid messages"),
             )],
             RequestKind::ProposeBundle(bundle) => {
-                let messages = decode_bundle(&bulk, bundle.shards.len());
+                let messages = messages_of(bundle, &bulk);
                 let shards = bundle.shards.iter().map(|shard| ShardId(*shard as u16));
                 shards.zip(messages.expect("edges send valid messages")).collect()
             }

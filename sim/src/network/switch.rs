@@ -1,14 +1,16 @@
 //! Decides whether and when a datagram arrives.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::inbox::{Datagram, Inbox};
+use super::stream::StreamEnd;
 use crate::random::between;
 
 #[derive(Default)]
@@ -20,6 +22,9 @@ pub(crate) struct Network {
     pub(crate) blocked: Mutex<Vec<(IpAddr, IpAddr)>>,
     /// The pairs of a sender and a receiver that lose more, each with its number in a hundred.
     pub(crate) lossy: Mutex<BTreeMap<(IpAddr, IpAddr), u64>>,
+    /// The nodes whose firewall lets only TCP pass.
+    without_udp: Mutex<BTreeSet<IpAddr>>,
+    pub(super) listeners: Mutex<BTreeMap<IpAddr, mpsc::UnboundedSender<StreamEnd>>>,
     sockets: Mutex<BTreeMap<SocketAddr, Weak<Mutex<Inbox>>>>,
     received: Mutex<BTreeMap<IpAddr, Traffic>>,
 }
@@ -42,6 +47,14 @@ impl Network {
         !self.blocked.lock().contains(&(from, to)) && between(0..100) >= loss_percent
     }
 
+    pub(crate) fn set_udp_blocked(&self, node: IpAddr, is_blocked: bool) {
+        if is_blocked {
+            self.without_udp.lock().insert(node);
+        } else {
+            self.without_udp.lock().remove(&node);
+        }
+    }
+
     pub(crate) fn received_by(&self, node: IpAddr) -> Traffic {
         self.received.lock().get(&node).copied().unwrap_or_default()
     }
@@ -54,7 +67,8 @@ impl Network {
     }
 
     pub(super) fn send(&self, from: SocketAddr, to: SocketAddr, content: &[u8]) {
-        if self.delivers(from.ip(), to.ip())
+        if ![from, to].iter().any(|end| self.without_udp.lock().contains(&end.ip()))
+            && self.delivers(from.ip(), to.ip())
             && let Some(inbox) = self.sockets.lock().get(&to).and_then(Weak::upgrade)
         {
             let mut received = self.received.lock();

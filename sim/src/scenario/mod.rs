@@ -125,6 +125,7 @@ async fn await_next_fault(world: &World, longest_pause_ms: u64) {
 async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
     match fault {
         Fault::Partitions => partitions::partition(world).await,
+        Fault::Firewalls => partitions::block_udp(world).await,
         Fault::Pauses => machines::pause_core(world).await,
         Fault::EdgeCrashes | Fault::JournalDamage => machines::crash_edge(world).await,
         Fault::CoreCrashes => machines::crash_core(world).await,

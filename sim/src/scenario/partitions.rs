@@ -5,6 +5,16 @@ use tokio::time::sleep;
 use super::world::World;
 use crate::random::{between, fault_time, one_in, one_of};
 
+/// The edge has to go on over TCP, so this is no fault that has to end.
+pub(super) async fn block_udp(world: &World) {
+    let edge = &one_of(&world.clients.edges).machine;
+    let is_blocked = !one_in(3);
+    let verb = if is_blocked { "blocks" } else { "allows" };
+    world.trace.fault(format_args!("the firewall of {} {verb} UDP", edge.name));
+    world.cores.surroundings.network.set_udp_blocked(edge.ip, is_blocked);
+    sleep(fault_time()).await;
+}
+
 pub(super) async fn partition(world: &World) {
     let cores = world.cores.in_use().map(|core| (&core.machine.name, core.machine.ip));
     let nodes = Vec::from_iter(

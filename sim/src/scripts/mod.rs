@@ -13,6 +13,7 @@ mod edges;
 mod faults;
 mod gray;
 mod months;
+mod networks;
 mod rollbacks;
 mod sampling;
 mod span_names;
@@ -83,6 +84,9 @@ pub static SCRIPTS: &[Script] = scripts! {
     clocks::samples_that_a_wrong_edge_has_acknowledged_are_a_recorded_loss { cores: 1, shards: 1 }
     clocks::an_edge_whose_clock_was_ahead_is_late_once_it_is_cut_off { cores: 1, shards: 2, duration: LONGEST }
     clocks::an_edge_that_boots_in_1970_loses_nothing { cores: 1, shards: 2 }
+    networks::an_edge_falls_back_to_tcp_and_returns_to_quic { duration: LONGEST }
+    networks::a_backlog_takes_few_round_trips_over_quic { cores: 1, shards: 1, latency: Duration::from_millis(350), duration: LONGEST.saturating_mul(2) }
+    networks::a_backlog_takes_few_round_trips_over_tcp { cores: 1, shards: 1, latency: Duration::from_millis(350), duration: LONGEST.saturating_mul(2) }
     gray::a_third_core_relays_around_a_broken_link { duration: LONGEST }
     gray::a_core_whose_links_all_lose_packets_gives_up_its_work { duration: LONGEST }
     gray::a_core_that_is_heard_only_now_and_then_gives_up_its_work { duration: LONGEST }

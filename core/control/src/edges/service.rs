@@ -24,9 +24,8 @@ use tributary_proto::link::{
 use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards};
 use tributary_raft::{ChangeError, Cluster, ReplicationError};
 use tributary_runtime::off_runtime_if_large;
-use tributary_wal::message::{
-    decode_bundle, decode_message, inflated_bundle_bytes, inflated_bytes,
-};
+use tributary_wal::message::{decode_message, inflated_bundle_bytes, inflated_bytes};
+use tributary_wal::packed_bundle::messages_of;
 
 use super::duplicates::DuplicateFinder;
 use super::redirects::Redirects;
@@ -89,6 +88,7 @@ impl EdgeService<'_> {
             is_signing_on,
             sampled_requests,
             now_ms,
+            link,
         } = hello;
         let clock_offset_ms = now_ms.map(|now_ms| now_ms.saturating_sub(self.cluster.now_ms()));
         self.check_serving()?;
@@ -114,6 +114,7 @@ impl EdgeService<'_> {
             registry_version,
             tenants,
             clock_offset_ms,
+            link,
             at_ms: 0,
         };
         if self.reports.add(id, report) {
@@ -162,7 +163,8 @@ impl EdgeService<'_> {
         let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
         let message = message.map_err(unreadable)?;
         self.admit(&request.cluster, message.producer().edge).await?;
-        Ok(ResponseKind::Propose(self.propose_to(request.shard, message).await?))
+        let mut answers = self.propose_to(request.shard, &[message]).await?;
+        Ok(ResponseKind::Propose(answers.remove(0)))
     }
 
     pub(crate) async fn propose_bundle(
@@ -171,20 +173,25 @@ impl EdgeService<'_> {
         bulk: Bytes,
     ) -> Answered<ResponseKind> {
         let malformed = || EdgeRejection::Rejected("the bundle is malformed".into());
-        let count = request.shards.len();
-        if !(1..=self.cluster.store().shards().into()).contains(&count) {
+        let runs = request.shards.chunk_by(u32::eq).count();
+        if !(1..=self.cluster.store().shards().into()).contains(&runs) {
             self.check_cluster(&request.cluster)?;
             return Err(malformed());
         }
-        let decode = || decode_bundle(&bulk, count);
-        let messages = off_runtime_if_large(inflated_bundle_bytes(&bulk, count), decode);
+        let count = request.shards.len();
+        if !request.is_packed && count > runs {
+            return Err(malformed());
+        }
+        let bytes =
+            if request.is_packed { bulk.len() } else { inflated_bundle_bytes(&bulk, count) };
+        let messages = off_runtime_if_large(bytes, || messages_of(&request, &bulk));
         let messages = messages.map_err(unreadable)?;
         let edge = messages[0].producer().edge;
         if messages.iter().any(|message| message.producer().edge != edge) {
             return Err(malformed());
         }
         self.admit(&request.cluster, edge).await?;
-        let answers = self.propose_to_each(&request.shards, messages).await?;
+        let answers = self.propose_to_each(&request.shards, &messages).await?;
         Ok(ResponseKind::ProposeBundle(BundleResponse { answers }))
     }
 
@@ -238,39 +245,55 @@ impl EdgeService<'_> {
     async fn propose_to_each(
         &self,
         shards: &[u32],
-        messages: Vec<ProducerMessage>,
+        mut messages: &[ProducerMessage],
     ) -> Answered<Vec<CommandResponse>> {
+        let runs = Vec::from_iter(shards.chunk_by(u32::eq));
         let mut waiting = FuturesUnordered::new();
-        for (position, message) in messages.into_iter().enumerate() {
-            waiting.push(
-                self.propose_to(shards[position], message).map_ok(move |answer| (position, answer)),
-            );
+        for (position, run) in runs.iter().enumerate() {
+            let own = messages.split_off(..run.len()).expect("each message has its shard");
+            waiting.push(self.propose_to(run[0], own).map_ok(move |answers| (position, answers)));
         }
-        let mut answers: BTreeMap<_, _> =
-            waiting.by_ref().take(shards.len().div_ceil(2)).try_collect().await?;
+        let mut by_run: BTreeMap<_, _> =
+            waiting.by_ref().take(runs.len().div_ceil(2)).try_collect().await?;
         let mut others = pin!(waiting.take_until(sleep(ProposeBundle::STRAGGLER_TIMEOUT)));
-        while let Some((position, answer)) = others.try_next().await? {
-            answers.insert(position, answer);
+        while let Some((position, answers)) = others.try_next().await? {
+            by_run.insert(position, answers);
         }
-        let answer_at = |position| {
-            let shard = self.shard(shards[position])?;
-            let is_slow = || ProposeError::Unavailable { shard, reason: "it is slow".into() };
-            Ok(answers.remove(&position).unwrap_or_else(|| Err(is_slow()).into()))
-        };
-        (0..shards.len()).map(answer_at).collect()
+        let mut answers = Vec::new();
+        for (position, run) in runs.iter().enumerate() {
+            let shard = self.shard(run[0])?;
+            let is_slow = || unavailable(shard, "it is slow".into(), run.len());
+            answers.extend(by_run.remove(&position).unwrap_or_else(is_slow));
+        }
+        Ok(answers)
     }
 
-    async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandResponse> {
+    /// Proposes one message or a run of batches, and returns the response to each.
+    async fn propose_to(
+        &self,
+        shard: u32,
+        messages: &[ProducerMessage],
+    ) -> Answered<Vec<CommandResponse>> {
         let shard = self.shard(shard)?;
+        let proposed = async {
+            match messages {
+                [message] => vec![self.cluster.propose(shard, message.clone()).await],
+                batches => self.cluster.propose_run(shard, batches).await,
+            }
+        };
         tokio::select! {
             biased;
             () = self.cluster.await_unavailable(shard) => {
                 self.check_quorum()?;
-                Ok(Err(ProposeError::Unavailable { shard, reason: ReplicationError::NoLeader.to_string() }).into())
+                Ok(unavailable(shard, ReplicationError::NoLeader.to_string(), messages.len()))
             }
-            answer = self.cluster.propose(shard, message) => {
-                let progress = answer.is_ok().then(|| self.cluster.progress(shard));
-                Ok(CommandResponse { progress, ..answer.into() })
+            answers = proposed => {
+                let progress = self.cluster.progress(shard);
+                let response = |answer: Result<_, _>| CommandResponse {
+                    progress: answer.is_ok().then_some(progress),
+                    ..answer.into()
+                };
+                Ok(answers.into_iter().map(response).collect())
             }
         }
     }
@@ -382,6 +405,10 @@ impl EdgeService<'_> {
             .unwrap_or_default()
             .to_be_bytes()
     }
+}
+
+fn unavailable(shard: ShardId, reason: String, messages: usize) -> Vec<CommandResponse> {
+    vec![Err(ProposeError::Unavailable { shard, reason }).into(); messages]
 }
 
 fn unreadable(error: DecodeError) -> EdgeRejection {

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tributary_admin_proto::EdgeStatus;
 use tributary_proto::EdgeId;
 use tributary_proto::link::NodeUsage;
-use tributary_proto::node::TenantUse;
+use tributary_proto::node::{EdgeLink, TenantUse};
 use tributary_raft::Cluster;
 
 #[derive(Clone, Debug, Default)]
@@ -18,6 +18,7 @@ pub(crate) struct EdgeReport {
     pub(crate) tenants: BTreeMap<String, TenantUse>,
     /// How far the edge's clock is ahead of the cluster time. Release 0.1.0 does not say.
     pub(crate) clock_offset_ms: Option<i64>,
+    pub(crate) link: Option<EdgeLink>,
     /// When it arrived.
     pub(crate) at_ms: i64,
 }
@@ -46,6 +47,7 @@ impl EdgeReports {
             waiting_bytes: report.waiting_bytes,
             registry_version: report.registry_version,
             clock_offset_ms: report.clock_offset_ms,
+            link: report.link,
             is_connected: self.is_recent(report),
             ..EdgeStatus::default()
         };

@@ -1,8 +1,9 @@
 //! Sends an edge's messages to one shard, in order, and repeats each one until the shard
 //! acknowledges it.
 //!
-//! Batches come from the outbox. Once it has none for the shard, the newest watermark and exemplars
-//! follow, which are only kept in memory.
+//! Batches come from the outbox. Consecutive ones are sent at once, as a **run**, so that a backlog
+//! does not take a round trip for each. The shard still applies only the batch with the next number.
+//! After the batches, the newest watermark and the exemplars follow, which are only kept in memory.
 //!
 //! Batches of earlier processes that the shard rejects are dropped and counted: the end of the
 //! journal may have been lost, or a record damaged (decision 0009).
@@ -16,7 +17,7 @@
 
 mod losses;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,28 +27,26 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug_span, error, info, warn};
 use tributary_proto::{
-    Ack, DeltaBatch, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
-    Timeline,
+    Ack, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards, Timeline,
 };
 use tributary_runtime::{Backoff, Clock, Shutdown};
 use tributary_wal::Index;
 use tributary_wal::decode_message;
+use tributary_wal::message::inflated_bytes;
 use tributary_wal::streams::StreamError;
 
 use crate::delivery::backup_marks::BackupMarks;
+use crate::delivery::bundles::MAX_PAYLOAD_BYTES;
 use crate::delivery::damage_report::DamageReport;
+use crate::delivery::exemplar_queue::ExemplarQueue;
 use crate::delivery::outbox::Outbox;
 use crate::delivery::reported_losses::ReportedLosses;
 use crate::metrics::EdgeMetrics;
 
-/// The messages for a shard that bypass the outbox. A newer value replaces one that was not sent
-/// yet.
+/// What a shard is told without the outbox. A newer value replaces one that was not sent yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Latest {
     pub(crate) watermark: Option<Watermark>,
-    pub(crate) exemplars: Option<Bytes>,
-    /// Counts the exemplars that were set.
-    pub(crate) exemplars_set: u64,
     /// Whether the outbox has got all messages of earlier processes.
     pub(crate) has_closed_earlier: bool,
 }
@@ -84,9 +83,10 @@ pub(crate) struct ShardSender {
     pub(crate) damaged: Arc<BTreeSet<ProducerId>>,
     /// Notified when a shard has closed the producer of this process.
     pub(crate) closed: Arc<Notify>,
-    /// The latest watermark and exemplars. This channel also wakes the sender when the outbox has
-    /// new messages.
+    /// The latest watermark. This channel also wakes the sender when there are new messages in the
+    /// outbox, or new exemplars.
     pub(crate) latest: watch::Receiver<Latest>,
+    pub(crate) exemplars: Arc<ExemplarQueue>,
     /// The timeline of the shard's latest response.
     pub(crate) timeline: Timeline,
     /// The producer of the last new batch that the shard has applied, and the shard's timeline
@@ -177,7 +177,6 @@ impl ShardSender {
 
     async fn send_new_messages(&mut self) -> Result<(), TimelineChanged> {
         let mut sent_watermark_ms = i64::MIN;
-        let mut sent_exemplars = 0;
         let mut answered = Instant::now();
         loop {
             // Taken before the outbox is read, so that the batches before this watermark are sent
@@ -199,21 +198,21 @@ impl ShardSender {
                     sent_watermark_ms = watermark_ms;
                     answered = Instant::now();
                 }
-                if latest.exemplars_set > sent_exemplars
-                    && let Some(payload) = latest.exemplars
-                {
-                    self.deliver(
-                        &ProducerMessage::Exemplars { producer, payload },
-                        Delivery::First,
-                    )
-                    .await?;
-                    sent_exemplars = latest.exemplars_set;
+                if let Some(payload) = self.exemplars.take(self.shard) {
+                    let message = ProducerMessage::Exemplars { producer, payload };
+                    self.deliver(&message, Delivery::First).await?;
                 }
                 if latest.has_closed_earlier {
                     self.close_forgotten_producers(producer).await?;
                 }
             }
+            if !self.outbox.waiting(self.shard).is_empty() {
+                continue;
+            }
             self.metrics.unacked_since.clear(self.shard);
+            if self.current.is_some() && self.exemplars.has_any(self.shard) {
+                continue;
+            }
             let has_kept = !self.outbox.kept(self.shard).is_empty();
             tokio::select! {
                 biased;
@@ -230,48 +229,109 @@ impl ShardSender {
         }
     }
 
-    /// Sends the messages that wait in the outbox, until there are no more.
+    /// Sends the messages that wait in the outbox now. On a long line, there are new ones after each
+    /// round trip.
     async fn send_waiting_messages(
         &mut self,
         sent_watermark_ms: &mut i64,
     ) -> Result<(), TimelineChanged> {
-        while !self.outbox.waiting(self.shard).is_empty() {
-            for (index, record) in self.read(self.outbox.waiting(self.shard).start).await {
-                let message = record.and_then(|record| self.decode(&record));
-                if let Some(message) = &message {
+        let end = self.outbox.waiting(self.shard).end;
+        let mut records = VecDeque::new();
+        let mut run = Vec::new();
+        while self.outbox.waiting(self.shard).start < end {
+            let first = self.outbox.waiting(self.shard).start;
+            if records.is_empty() && run.is_empty() {
+                records.extend(self.read(first).await);
+                records.truncate((end.0 - first.0) as usize);
+            }
+            self.extend_run(first, &mut run, &mut records);
+            let sent = match run.first() {
+                Some(message) => {
                     self.before_sending(message).await;
-                    let span = debug_span!(
-                        target: "tributary::batch",
-                        "send",
-                        shard = self.shard.0,
-                        bytes = message.payload_bytes(),
-                    );
-                    self.deliver(message, Delivery::First).instrument(span).await?;
-                    if let ProducerMessage::Batch(DeltaBatch { watermark_ms, .. })
-                    | ProducerMessage::Watermark { watermark_ms, .. } = message
-                        && Some(message.producer()) == self.current
-                    {
-                        *sent_watermark_ms = (*watermark_ms).max(*sent_watermark_ms);
-                    }
-                } else {
+                    self.deliver_front(&run).await?
+                }
+                // The record is damaged or was evicted.
+                None => {
                     self.outbox.note_doubt(self.shard);
+                    let (index, _) = records.pop_front().expect("a read returns a record");
+                    self.advance_cursor(Index(index.0 + 1)).await;
+                    continue;
                 }
-                // If this fails, the message is sent again after a restart, and the shard
-                // recognizes it.
-                if let Err(error) =
-                    self.outbox.acked(self.shard, Index(index.0 + 1), self.timeline).await
+            };
+            for message in run.drain(..sent) {
+                if let Some(watermark_ms) = message.watermark_ms()
+                    && Some(message.producer()) == self.current
                 {
-                    warn!(shard = self.shard.0, %error, "the outbox could not be written");
-                }
-                // The shard's progress says nothing about earlier messages until it has responded
-                // to this process.
-                if message.is_some() {
-                    self.purge_backed_up().await;
+                    *sent_watermark_ms = watermark_ms.max(*sent_watermark_ms);
                 }
             }
+            self.advance_cursor(Index(first.0 + sent as u64)).await;
+            self.purge_backed_up().await;
             self.outbox.observe(&self.metrics);
         }
         Ok(())
+    }
+
+    /// Decodes the first of `records` into `run`, which begins at `first`, as far as one request may
+    /// have them. It stops at a record that cannot be read.
+    fn extend_run(
+        &self,
+        first: Index,
+        run: &mut Vec<ProducerMessage>,
+        records: &mut VecDeque<(Index, Option<Bytes>)>,
+    ) {
+        let mut bytes: usize = run.iter().map(ProducerMessage::payload_bytes).sum();
+        while run.len() < Outbox::longest_run(first)
+            && let Some((_, slot)) = records.front_mut()
+            && let Some(record) = slot
+        {
+            bytes += inflated_bytes(record).max(record.len());
+            if bytes > MAX_PAYLOAD_BYTES && !run.is_empty() {
+                return;
+            }
+            let Some(message) = self.decode(record) else {
+                *slot = None;
+                return;
+            };
+            run.push(message);
+            records.pop_front();
+        }
+    }
+
+    /// If this fails, messages are sent again after a restart, and the shard recognizes them.
+    async fn advance_cursor(&self, next: Index) {
+        if let Err(error) = self.outbox.acked(self.shard, next, self.timeline).await {
+            warn!(shard = self.shard.0, %error, "the outbox could not be written");
+        }
+    }
+
+    /// Delivers at least the first of the messages, and returns how many. The batches at their
+    /// front are tried once as a run.
+    async fn deliver_front(
+        &mut self,
+        messages: &[ProducerMessage],
+    ) -> Result<usize, TimelineChanged> {
+        let is_batch = |message: &&ProducerMessage| matches!(message, ProducerMessage::Batch(_));
+        let batches = &messages[..messages.iter().take_while(is_batch).count()];
+        let bytes: usize = messages.iter().map(ProducerMessage::payload_bytes).sum();
+        let span = debug_span!(target: "tributary::batch", "send", shard = self.shard.0, bytes);
+        let attempts = Attempts::new();
+        let mut acked = 0;
+        if batches.len() > 1 {
+            let answers = self.shards.propose_run(self.shard, batches).instrument(span.clone());
+            for (batch, answer) in batches.iter().zip(answers.await) {
+                self.note_answer(batch, &answer)?;
+                let Ok(ack @ (Ack::Applied | Ack::AppliedInPart | Ack::Duplicate)) = answer else {
+                    break;
+                };
+                self.record_ack(batch, ack != Ack::Duplicate, &attempts);
+                acked += 1;
+            }
+        }
+        if acked == 0 {
+            self.deliver(&messages[0], Delivery::First).instrument(span).await?;
+        }
+        Ok(acked.max(1))
     }
 
     /// Sends the kept messages to the shard's new timeline. The saved timeline changes last, so a
@@ -430,12 +490,21 @@ impl ShardSender {
         }
     }
 
-    /// Sends a message once, and notes the timeline from which the shard responds.
+    /// Sends a message once.
     async fn propose(
         &mut self,
         message: &ProducerMessage,
     ) -> Result<Result<Ack, ProposeError>, TimelineChanged> {
         let answer = self.shards.propose(self.shard, message.clone()).await;
+        self.note_answer(message, &answer).map(|()| answer)
+    }
+
+    /// Notes the timeline from which the shard has responded, and whether it may lack labels.
+    fn note_answer(
+        &mut self,
+        message: &ProducerMessage,
+        answer: &Result<Ack, ProposeError>,
+    ) -> Result<(), TimelineChanged> {
         let timeline = Timeline(self.shards.progress(self.shard).timeline);
         if answer.is_ok() && std::mem::replace(&mut self.timeline, timeline) != timeline {
             self.outbox.note_doubt(self.shard);
@@ -450,7 +519,7 @@ impl ShardSender {
         if is_doubtful {
             self.outbox.note_doubt(self.shard);
         }
-        Ok(answer)
+        Ok(())
     }
 
     /// Counts an acknowledgement. `is_new`: the shard has applied a message that it never had.

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tributary_disk::Files;
 use tributary_disk::memory::MemoryDisk;
 use tributary_proto::link::{ReportLoss, ShardProgress};
-use tributary_proto::{BootId, Digest, EdgeId};
+use tributary_proto::{BootId, DeltaBatch, Digest, EdgeId};
 use tributary_runtime::testing::TokioClock;
 
 use super::*;
@@ -24,6 +25,8 @@ struct ScriptedShard {
     began: Instant,
     answers: Mutex<VecDeque<Answer>>,
     proposed: Mutex<Vec<(u128, ProducerMessage)>>,
+    /// The length of each run, if the shard takes runs.
+    runs: Mutex<Option<Vec<usize>>>,
     progress: Mutex<ShardProgress>,
     is_refusing_reports: Mutex<bool>,
     reports: Mutex<Vec<ReportLoss>>,
@@ -39,6 +42,13 @@ impl Shards for ScriptedShard {
         assert_eq!(shard, SHARD);
         self.proposed.lock().push((self.began.elapsed().as_millis(), message));
         self.answers.lock().pop_front().unwrap_or(Ok(Ack::Applied))
+    }
+
+    async fn propose_run(&self, shard: ShardId, batches: &[ProducerMessage]) -> Vec<Answer> {
+        let Some(runs) = &mut *self.runs.lock() else { return Vec::new() };
+        runs.push(batches.len());
+        let propose = |batch: &ProducerMessage| self.propose(shard, batch.clone()).now_or_never();
+        batches.iter().filter_map(propose).collect()
     }
 
     fn progress(&self, _: ShardId) -> ShardProgress {
@@ -60,6 +70,7 @@ struct Running {
     outbox: Outbox,
     closed: Arc<Notify>,
     latest: watch::Sender<Latest>,
+    exemplars: Arc<ExemplarQueue>,
     stop: watch::Sender<bool>,
     sender: JoinHandle<Option<ShardSender>>,
     _outbox_runs: watch::Sender<bool>,
@@ -83,6 +94,7 @@ async fn run_on(
         began: Instant::now(),
         answers: Mutex::new(answers.into_iter().collect()),
         proposed: Mutex::default(),
+        runs: Mutex::default(),
         progress: Mutex::default(),
         is_refusing_reports: Mutex::default(),
         reports: Mutex::default(),
@@ -97,6 +109,7 @@ async fn run_on(
     outbox.append(&mut BTreeMap::from([(SHARD, messages)]), &metrics).await.expect("it fits");
     let (latest, receiver) = watch::channel(Latest::default());
     let closed = Arc::new(Notify::new());
+    let exemplars = Arc::<ExemplarQueue>::default();
     let sender = ShardSender {
         shard: SHARD,
         shards: shards.clone(),
@@ -108,6 +121,7 @@ async fn run_on(
         damaged: Arc::new(BTreeSet::from([damaged()])),
         closed: closed.clone(),
         latest: receiver,
+        exemplars: exemplars.clone(),
         timeline: Timeline::default(),
         in_step: None,
         marks: BackupMarks::default(),
@@ -117,7 +131,7 @@ async fn run_on(
     };
     let (stop, stopped) = Shutdown::channel();
     let sender = tokio::spawn(sender.run(stopped));
-    Running { shards, metrics, outbox, closed, latest, stop, sender, _outbox_runs }
+    Running { shards, metrics, outbox, closed, latest, exemplars, stop, sender, _outbox_runs }
 }
 
 impl Running {
@@ -178,6 +192,30 @@ async fn messages_are_sent_in_order_each_after_the_ack_of_the_one_before() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_backlog_goes_in_runs_that_end_where_the_cursor_is_saved() {
+    let close = ProducerMessage::Close { producer: damaged(), after: Seq(0) };
+    let backlog = Vec::from_iter((1..=140).map(batch).chain([close]));
+    let sender = run(backlog.clone(), []).await;
+    let shards = sender.shards.clone();
+    *shards.runs.lock() = Some(Vec::new());
+    let (proposed, metrics) = sender.finish().await;
+    assert_eq!(messages(proposed), backlog);
+    assert_eq!(*shards.runs.lock(), Some(vec![64, 64, 12]));
+    assert_eq!(metrics.batches_acked.get(), 140);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_goes_on_from_its_first_batch_without_an_acknowledgement() {
+    let out_of_sequence = Ok(Ack::OutOfSequence(Seq(2)));
+    let first_run = [Ok(Ack::Applied), unavailable(), out_of_sequence];
+    let sender = run((1..=3).map(batch), first_run).await;
+    *sender.shards.runs.lock() = Some(Vec::new());
+    let (proposed, metrics) = sender.finish().await;
+    assert_eq!(messages(proposed), [1, 2, 3, 2, 3].map(batch));
+    assert_eq!(metrics.batches_acked.get(), 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_newest_watermark_follows_when_the_outbox_is_empty() {
     let sender = run([batch(1)], []).await;
     let watermark = |watermark_ms| Some(Watermark { after: Seq(1), watermark_ms });
@@ -185,12 +223,9 @@ async fn the_newest_watermark_follows_when_the_outbox_is_empty() {
     // The batch has this watermark already.
     sender.latest.send_modify(|latest| latest.watermark = watermark(10_000));
     tokio::time::sleep(Duration::from_secs(1)).await;
+    sender.exemplars.push(SHARD, exemplars.to_vec());
     for watermark_ms in [20_000, 30_000] {
-        sender.latest.send_modify(|latest| {
-            latest.watermark = watermark(watermark_ms);
-            latest.exemplars = Some(exemplars.clone());
-            latest.exemplars_set = 1;
-        });
+        sender.latest.send_modify(|latest| latest.watermark = watermark(watermark_ms));
     }
     let (proposed, _) = sender.finish().await;
     let newest =

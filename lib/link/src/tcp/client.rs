@@ -59,12 +59,14 @@ fn explain(error: io::Error) -> io::Error {
     };
     let advice = match fault {
         CertificateError::UnknownIssuer => {
-            "its certificate is from the CA of another cluster, or the CA was rotated and the ca.pem or the token is from before that"
+            "its certificate is from the CA of another cluster, or the CA was rotated and the ca.pem or the token is from before that, or a proxy or firewall intercepts TLS and has to exempt this address"
         }
         CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
             "its certificate is not valid now, so the clock of one of the two machines is wrong"
         }
-        _ => "its certificate is not that of a core",
+        _ => {
+            "its certificate is not that of a core, as when a proxy or firewall intercepts TLS and has to exempt this address"
+        }
     };
     io::Error::other(format!("{advice} ({fault})"))
 }

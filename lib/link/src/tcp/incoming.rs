@@ -14,6 +14,7 @@ use tributary_access::ConnectionSlot;
 use tributary_runtime::Shutdown;
 
 use super::server::{Stream, TlsAcceptor};
+use crate::tcp_acceptor::TcpAcceptor;
 
 /// A connection that the accept loop has admitted, and of which nothing has been read.
 pub struct Incoming {
@@ -42,17 +43,27 @@ impl Incoming {
     /// Makes the TLS handshake if the port's policy asks for one, and records the client's
     /// certificate in the slot.
     pub async fn handshake(self) -> Result<(Stream, ConnectionSlot), HandshakeError> {
+        self.handshake_beside(None).await
+    }
+
+    /// Does the same on a port that also serves the `link`. The connection of an edge goes there,
+    /// and counts as closed here.
+    pub async fn handshake_beside(
+        self,
+        link: Option<&TcpAcceptor>,
+    ) -> Result<(Stream, ConnectionSlot), HandshakeError> {
         // Responses are written at once, so Nagle's algorithm would only delay them.
         let _ = self.stream.set_nodelay(true);
         // The box keeps the large state of a handshake out of the connection's task.
-        let accepting = timeout(self.timeout, Box::pin(self.tls.accept(self.stream)));
+        let accepting = timeout(self.timeout, Box::pin(self.tls.accept(self.stream, link)));
         let accepted = tokio::select! {
             accepted = accepting => accepted.map_err(|_| HandshakeError::TimedOut)?,
             () = self.slot.evicted() => return Err(HandshakeError::Closed),
             () = self.shutdown.requested() => return Err(HandshakeError::Closed),
         };
         match accepted {
-            Ok(stream) => {
+            Ok(None) => Err(HandshakeError::Closed),
+            Ok(Some(stream)) => {
                 self.slot.set_certificate(self.tls.principal(&stream));
                 Ok((stream, self.slot))
             }

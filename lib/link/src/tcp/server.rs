@@ -7,15 +7,17 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{Acceptor, NoServerSessionStorage, WebPkiClientVerifier};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tributary_access::Principal;
 
 use super::client_certificates::ClientCertificates;
 use crate::server_certificates::ServerCertificates;
+use crate::tcp_acceptor::TcpAcceptor;
 use crate::tls::provider;
 
 /// The first byte of a TLS handshake.
@@ -56,7 +58,7 @@ pub enum TlsPolicy {
 
 #[derive(Clone)]
 pub struct TlsAcceptor {
-    tls: Option<tokio_rustls::TlsAcceptor>,
+    tls: Option<Arc<ServerConfig>>,
     is_required: bool,
     clients: Option<Arc<ClientCertificates>>,
 }
@@ -82,7 +84,7 @@ impl TlsAcceptor {
         }
         config.alpn_protocols = alpn.names();
         TlsAcceptor {
-            tls: Some(Arc::new(config).into()),
+            tls: Some(Arc::new(config)),
             is_required: matches!(policy, TlsPolicy::Required(..)),
             clients,
         }
@@ -94,19 +96,29 @@ impl TlsAcceptor {
         self.clients.as_ref()?.principal(tls.get_ref().1.peer_certificates()?.first()?)
     }
 
-    /// Makes the handshake, or tells a client without TLS that it needs one. The caller must set a
-    /// timeout.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-        let Some(tls) = &self.tls else { return Ok(Stream::Plain(stream)) };
+    /// Makes the handshake, or tells a client without TLS that it needs one. Returns `None` if the
+    /// connection was one for the `link`. The caller must set a timeout.
+    pub async fn accept(
+        &self,
+        stream: TcpStream,
+        link: Option<&TcpAcceptor>,
+    ) -> io::Result<Option<Stream>> {
+        let Some(tls) = &self.tls else { return Ok(Some(Stream::Plain(stream))) };
         let mut first = [0; 3];
         if stream.peek(&mut first).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if first[0] == HANDSHAKE {
-            return Ok(Stream::Tls(Box::new(tls.accept(stream).await?)));
+            let address = stream.peer_addr()?;
+            let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+            if let Some(link) = link.filter(|_| TcpAcceptor::is_for_link(&start.client_hello())) {
+                link.accept(start, address).await;
+                return Ok(None);
+            }
+            return Ok(Some(Stream::Tls(Box::new(start.into_stream(tls.clone()).await?))));
         }
         if !self.is_required {
-            return Ok(Stream::Plain(stream));
+            return Ok(Some(Stream::Plain(stream)));
         }
         refuse(stream, &first == b"PRI").await?;
         Err(io::Error::new(io::ErrorKind::InvalidData, "the client does not speak TLS"))

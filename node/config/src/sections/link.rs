@@ -1,7 +1,8 @@
 //! The section `link`: the connections between nodes.
 
+use crate::Size;
 use crate::checks::Checks;
-use crate::yaml::section;
+use crate::yaml::{choice, section};
 
 section! {
     /// Connections between nodes, for `tributary core` and `tributary edge`.
@@ -18,7 +19,18 @@ section! {
         /// together should have the same zone. If empty, the zone comes from --zone or from the
         /// core's token.
         pub zone: String = String::new(),
+        /// How an edge reaches the cores. `auto` is QUIC, or TCP to their admin ports while UDP does
+        /// not work.
+        pub transport: LinkTransport = LinkTransport::Auto,
+        /// The most bytes per second in which an edge sends its data, after compression. It keeps a
+        /// backlog from filling a thin line. Zero is no limit.
+        pub send_rate: Size = Size::mib(0),
     }
+}
+
+choice! {
+    /// The transports that an edge may use.
+    pub enum LinkTransport { Auto = "auto", Quic = "quic", Tcp = "tcp", }
 }
 
 impl Link {
@@ -26,6 +38,9 @@ impl Link {
         checks.count("cores", self.cores.len(), 0..=64);
         for (at, address) in self.cores.iter().enumerate() {
             check_address(&format!("cores[{at}]"), address, checks);
+        }
+        if self.send_rate.get() > 0 {
+            checks.within("send_rate", self.send_rate, Size::kib(4)..=Size::gib(100));
         }
         if !self.advertise_address.is_empty() {
             check_address("advertise_address", &self.advertise_address, checks);

@@ -41,6 +41,9 @@ section! {
         /// Another address for port 7444. Beyond loopback it requires TLS and an operator key,
         /// whatever the fields below say.
         pub admin: String = String::new(),
+        /// A second address with the same services as port 7444, such as 0.0.0.0:443 for sites that
+        /// may reach no other port. Empty: none.
+        pub admin_extra: String = String::new(),
         /// Your own TLS certificate for the ports that clients use. Without it, the node presents a
         /// certificate from the cluster's CA.
         pub tls: Tls = Tls::default(),
@@ -172,6 +175,7 @@ impl Listen {
             ("health", &self.health),
             ("link", &self.link),
             ("admin", &self.admin),
+            ("admin_extra", &self.admin_extra),
         ] {
             if !own.is_empty() && self.resolve(own, 0).is_none() {
                 checks.invalid(

@@ -75,8 +75,9 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
     if output == Output::Json {
         return print_json(&json!(Vec::from_iter(edges.iter().map(edge_to_json))));
     }
-    let header = ["NAME", "REGION", "STATE", "COMPLETE UP TO", "BACKLOG", "API KEYS", "ID"]
-        .map(str::to_owned);
+    let header =
+        ["NAME", "REGION", "STATE", "LINK", "SENT", "COMPLETE UP TO", "BACKLOG", "API KEYS", "ID"]
+            .map(str::to_owned);
     let row = |edge: &EdgeStatus| {
         let state = match (edge.is_connected, edge.reported_ms) {
             _ if edge.signed_off_ms.is_some() => format!("signed off {}", age(edge.signed_off_ms)),
@@ -85,13 +86,25 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
             (false, reported_ms) => format!("unreachable, last seen {}", age(reported_ms)),
         };
         let EdgeStatus { name, region, id, .. } = edge.clone();
-        let waiting = format!("{} KiB", edge.waiting_bytes.div_ceil(1024));
+        let live_link = edge.link.filter(|_| edge.is_connected);
+        let link = live_link.map_or("-".to_owned(), |link| {
+            let transport = if link.is_tcp { "TCP" } else { "QUIC" };
+            format!("{transport}, {} ms", link.round_trip_us.div_ceil(1000))
+        });
+        let in_kib = |bytes: u64| format!("{} KiB", bytes.div_ceil(1024));
+        let outlook = match live_link.filter(|link| link.has_backlog).map(|link| link.catch_up_s) {
+            None => String::new(),
+            Some(None) => ", not shrinking".into(),
+            Some(Some(seconds)) => format!(", about {} min left", seconds / 60 + 1),
+        };
         [
             name,
             region,
             state,
+            link,
+            edge.link.map_or("-".into(), |link| in_kib(link.sent_bytes)),
             if edge.signed_off_ms.is_some() { "all sent".into() } else { age(edge.complete_to_ms) },
-            waiting,
+            in_kib(edge.waiting_bytes) + &outlook,
             if edge.is_lagging { "lagging" } else { "caught up" }.into(),
             id,
         ]

@@ -97,6 +97,24 @@ reverted: boolean, };
 
 export type DiskSummary = { size_bytes: number, free_bytes: number, has_forecast: boolean, full_in_days: number | null, };
 
+export type EdgeLinkSummary = {
+/**
+ * `quic` or `tcp`.
+ */
+transport: string, round_trip_ms: number,
+/**
+ * The bytes since the edge has started.
+ */
+sent_bytes: number, received_bytes: number,
+/**
+ * Whether the oldest batch in the edge's outbox has waited for over a minute.
+ */
+has_backlog: boolean,
+/**
+ * How long that backlog will last at its present rate. It is null unless it shrinks.
+ */
+catch_up_s: number | null, };
+
 export type EdgeSummary = { name: string, region: string, id: string, connected: boolean,
 /**
  * When the edge has ended after sending all its data.
@@ -113,7 +131,11 @@ behind: boolean, waiting_messages: number, waiting_bytes: number,
 /**
  * How far the edge's clock is ahead of the cluster time.
  */
-clock_offset_ms: number | null, };
+clock_offset_ms: number | null,
+/**
+ * It is null for an edge of release 0.1.0, and for the edge of a core.
+ */
+link: EdgeLinkSummary | null, };
 
 export type LossSummary = { id: number, from_ms: number | null, to_ms: number, text: string, shards: Array<number>, edges: Array<string>, acknowledged: boolean, };
 

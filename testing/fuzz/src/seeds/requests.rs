@@ -2,6 +2,7 @@
 
 use prost::Message;
 use prost::encoding::{int64, uint32};
+use tributary_link::compression::Compressor;
 use tributary_model::{
     BatchWriter, Delta, DeltaSet, Group, GroupContent, Layout, RequestSamplesBuilder, Tenant,
     WindowEnd,
@@ -13,6 +14,7 @@ use tributary_proto::{
 use tributary_traffic::protobuf::{field, label, sample};
 use tributary_wal::encode_message;
 use tributary_wal::message::encode_bundle;
+use tributary_wal::packed_bundle::pack_bundle;
 
 use crate::remote_write::NOW_MS;
 
@@ -74,10 +76,13 @@ pub(super) fn remote_write(is_version_2: bool) -> anyhow::Result<Vec<Vec<u8>>> {
 }
 
 pub(super) fn link_frames() -> Vec<Vec<u8>> {
-    let frame = |kind, bulk: &[u8]| {
-        let message = LinkRequest { to: None, kind: Some(kind) }.encode_to_vec();
+    let frame_of = |request: &LinkRequest, bulk: &[u8]| {
+        let message = request.encode_to_vec();
         let lengths = [message.len(), bulk.len()].map(|length| (length as u32).to_be_bytes());
         [lengths.as_flattened(), &message, bulk].concat()
+    };
+    let frame = |kind, bulk: &[u8]| {
+        frame_of(&LinkRequest { kind: Some(kind), ..LinkRequest::default() }, bulk)
     };
     let propose =
         |payload| frame(RequestKind::Propose(Propose::default()), &encode_message(&batch(payload)));
@@ -86,8 +91,14 @@ pub(super) fn link_frames() -> Vec<Vec<u8>> {
     let batches = [deltas(1), deltas(30), samples_with_references()].map(propose);
     let records = [deltas(1), deltas(30)].map(|payload| encode_message(&batch(payload)));
     let request = ProposeBundle { shards: vec![0, 1], ..ProposeBundle::default() };
-    let bundle = frame(request.into(), &encode_bundle(records.iter()));
-    batches.into_iter().chain([hello, bundle]).collect()
+    let bundle = frame(request.clone().into(), &encode_bundle(records.iter()));
+    let packed = pack_bundle([deltas(1), deltas(30)].map(batch).iter());
+    let packed_request = RequestKind::from(ProposeBundle { is_packed: true, ..request });
+    let (header, compressed) = Compressor::default().compress(&packed).expect("it is in memory");
+    let request =
+        LinkRequest { to: None, compressed: Some(header), kind: Some(packed_request.clone()) };
+    let compressed = frame_of(&request, &compressed);
+    batches.into_iter().chain([hello, bundle, frame(packed_request, &packed), compressed]).collect()
 }
 
 /// A batch with four series, of which three are named by their ids.

@@ -157,7 +157,7 @@ mod tests {
         client.write_all(b"PRI *").await.unwrap();
         let (accepted, _) = listener.accept().await.unwrap();
         let tls = TlsAcceptor::new(&TlsPolicy::default(), Alpn::Both);
-        let stream = tls.accept(accepted).await.unwrap();
+        let stream = tls.accept(accepted, None).await.unwrap().unwrap();
         let (_, mut server) = Sniffed::sniff(stream).await.unwrap().unwrap();
         server.read_exact(&mut [0; 4]).await.unwrap();
 

@@ -16,6 +16,7 @@ use crate::shard::model::view::View;
 use crate::shard::task::published_view::{PublishedView, ShardFailure};
 use crate::shard::task::request::{
     ExportRequest, MAX_REQUESTS, Proposal, ProposerRequest, ShardRequest, ask, payload_bytes,
+    stopped,
 };
 
 /// Most memory that queued commands of one shard may take, in bytes. A larger command is queued
@@ -63,10 +64,22 @@ impl ShardHandle {
     /// Waits for space in the queue, then for the acknowledgement. Dropping the future does not
     /// withdraw the command.
     pub(crate) async fn propose(&self, command: TimestampedCommand) -> Result<Ack, ProposeError> {
+        self.enqueue(command).await.await
+    }
+
+    /// Waits until the command has its place in the queue. Returns the wait for its acknowledgement.
+    pub(crate) async fn enqueue(
+        &self,
+        command: TimestampedCommand,
+    ) -> impl Future<Output = Result<Ack, ProposeError>> + use<> {
         let bytes = COMMAND_BYTES + payload_bytes(&command.command);
         let _queue_permit = self.queue_bytes.acquire(bytes).await;
-        self.ask(|answer| ProposerRequest::Proposal(Proposal { command, answer, _queue_permit }))
-            .await?
+        let (answer, answered) = oneshot::channel();
+        let proposal = Proposal { command, answer, _queue_permit };
+        // If the store has stopped, this drops the sender of the answer.
+        let _ = self.proposals.send(ProposerRequest::Proposal(proposal)).await;
+        let shard = self.shard;
+        async move { answered.await.map_err(|_| stopped(shard))? }
     }
 
     /// Writes everything as rows that was proposed before this call.

@@ -101,6 +101,6 @@ pub(crate) async fn ask<R, T>(
     answered.await.map_err(|_| stopped(shard))
 }
 
-fn stopped(shard: ShardId) -> ProposeError {
+pub(super) fn stopped(shard: ShardId) -> ProposeError {
     ProposeError::Unavailable { shard, reason: "the store has stopped".into() }
 }
