@@ -194,6 +194,10 @@ struct EdgeArgs {
     /// Only sends what the data folder of a stopped edge still holds, signs off, and exits
     #[arg(long)]
     drain: bool,
+    /// Only tests DNS, the proxy, TCP, UDP, the MTU, the certificates and the clock on the way to
+    /// the cores, and exits. The edge may be running
+    #[arg(long, conflicts_with = "drain")]
+    check: bool,
 }
 
 fn main() {
@@ -221,7 +225,10 @@ fn main() {
         Command::Edge(EdgeArgs { node: args, join, drain: true, .. }) => {
             run(args.node, Role::Edge, join.joining(false), None, edge::drain)
         }
-        Command::Edge(EdgeArgs { node: args, join, region, drain: false }) => run(
+        Command::Edge(EdgeArgs { node: args, join, check: true, .. }) => {
+            run(args.node, Role::Edge, join.joining(false), None, local::network_check::run)
+        }
+        Command::Edge(EdgeArgs { node: args, join, region, .. }) => run(
             args.node,
             Role::Edge,
             Joining { region, ..join.joining(false) },

@@ -24,16 +24,20 @@ pub struct HealthArgs {
     /// With --strict, prints a recorded loss of data or diverged replicas without failing
     #[arg(long)]
     allow_losses: bool,
+    /// Fails also until the cores have acknowledged data that this edge has sent since its start
+    #[arg(long)]
+    delivered: bool,
     #[command(flatten)]
     node: PortArgs,
 }
 
-pub async fn run(HealthArgs { strict, allow_losses, node }: HealthArgs) -> Result<()> {
+pub async fn run(HealthArgs { strict, allow_losses, delivered, node }: HealthArgs) -> Result<()> {
     let address = node.ports()?.health.local();
     let status = get(address, "/health/status").await?;
     if status["healthy"] != true {
         bail!("the node is starting or stopping");
     }
+    ensure!(!delivered || status["delivered"] != false, "no data of this edge has arrived yet");
     let components = status["components"].as_object().into_iter().flatten();
     let problems = components
         .filter_map(|(name, component)| Some(format!("{name}: {}", component["error"].as_str()?)));

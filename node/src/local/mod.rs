@@ -1,8 +1,9 @@
-//! Commands that concern the node on this machine: `tributary health`, and the steps that
+//! Commands that concern the node on this machine: `tributary health`, `tributary edge --check`, and the steps that
 //! `install.sh` asks the cluster for.
 
 pub mod health;
 pub mod installer;
+pub mod network_check;
 
 use std::path::PathBuf;
 

@@ -147,7 +147,7 @@ impl Joining {
         Ok(join(files, &GrpcRegistrar, options).await?)
     }
 
-    fn secret(&self, role: Role) -> Result<String> {
+    pub(crate) fn secret(&self, role: Role) -> Result<String> {
         if self.join.is_empty() {
             bail!(match role {
                 Role::Core =>
