@@ -20,6 +20,17 @@ function clockOffset({ clock_offset_ms: offset }: { clock_offset_ms: number | nu
   return size > MAX_CLOCK_OFFSET_MS ? badge("warn", `${duration(size)} ${direction}`) : `${millis(size)} ${direction}`;
 }
 
+function edgeLink({ connected, link }: EdgeSummary) {
+  return connected && link ? `${link.transport.toUpperCase()}, ${millis(link.round_trip_ms)}` : "–";
+}
+
+function backlog({ connected, reported_ms: reported, waiting_bytes: waiting, link }: EdgeSummary) {
+  if (!connected || !reported) return "–";
+  if (!link?.has_backlog) return bytes(waiting);
+  const outlook = link.catch_up_s === null ? "not shrinking" : `${duration(link.catch_up_s * 1000)} left`;
+  return badge("warn", `${bytes(waiting)}, ${outlook}`);
+}
+
 export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
   const rank = (edge: EdgeSummary) =>
     edge.signed_off_ms ? 2 : edge.connected && !isBehind(edge.complete_to_ms ?? Infinity) ? 1 : 0;
@@ -34,9 +45,11 @@ export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
         ["Region", (edge) => edge.region || "–"],
         ["State", state],
         ["Reports to", (edge) => edge.core || "–", "wide-only"],
+        ["Link", edgeLink, "wide-only"],
+        ["Sent", (edge) => (edge.link ? bytes(edge.link.sent_bytes) : "–"), "number wide-only"],
         ["Clock offset", (edge) => (edge.connected ? clockOffset(edge) : "–"), "number"],
         ["Data complete up to", (edge) => (edge.signed_off_ms ? "all sent" : completeTo(edge)), "number"],
-        ["Backlog", (edge) => (edge.connected && edge.reported_ms ? bytes(edge.waiting_bytes) : "–"), "number"],
+        ["Backlog", backlog, "number"],
       ]}
     />
   );
