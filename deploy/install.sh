@@ -5,6 +5,7 @@
 #   /opt/tributary/current           the release that the service runs
 #   /opt/tributary/good              the last release that was healthy. It differs from `current` only during an upgrade
 #   /etc/tributary                   config.yaml, which the operator edits, and service.env with the node's arguments
+#   /etc/tributary/proxy.env         HTTPS_PROXY and NO_PROXY, if the node has joined through a proxy. Only root can read it
 #   /etc/tributary/running           the checked copies of both that the service reads; last-good has the last healthy ones
 #   /var/lib/tributary               the node's data folder
 #   /usr/lib/tributary               the archive of the Debian or RPM package, and this script. The service uses neither
@@ -33,6 +34,8 @@ The Debian and RPM packages have this script as the command tributary-install, w
   --name NAME      the name of a new node, instead of that of the machine
   --region REGION  the region of a new edge whose token has the region '*'
   --now            restart a core without waiting for the upgrade lock, or checking the files that the configuration names
+
+A new node that reaches the cores through the proxy in HTTPS_PROXY keeps that and NO_PROXY in /etc/tributary/proxy.env.
 END
 }
 
@@ -40,6 +43,8 @@ opt=/opt/tributary etc=/etc/tributary data=/var/lib/tributary units=/etc/systemd
 default_config="# The fields that differ from their defaults: 'tributary dev --print-config' lists all. Run $opt/current/install.sh to apply them."
 # In seconds: how long a node may take to become healthy, and how long it must stay so after an upgrade.
 start_timeout=300 steady_time=10
+# How long the first data of a new edge may take. It leaves with the first window.
+delivery_timeout=120
 max_clock_offset=30
 
 say() { printf '%s\n' "$*" || true; } # An upgrade must go on without its terminal.
@@ -51,9 +56,11 @@ main() {
     read_arguments "$@"
     if [ "$(id -u)" != 0 ]; then
         have sudo || die "only root can install a service: run this as root"
+        [ -z "${HTTPS_PROXY:-${https_proxy:-}}" ] || exec sudo --preserve-env=HTTPS_PROXY,https_proxy,NO_PROXY,no_proxy sh "$0" "$@"
         exec sudo sh "$0" "$@"
     fi
     check_machine
+    read_proxy
     case $founding in --restore*) [ ! -e $etc/last-good/service.env ] || die "a node is installed here. --restore needs a new machine, or 'install.sh uninstall --with-data' first" ;; esac
     exec 9>/run/tributary-install.lock
     flock -n 9 || { say "Waiting for another run of install.sh." && flock 9; }
@@ -128,6 +135,23 @@ check_machine() {
     [ -d /run/systemd/system ] || die "this machine does not run systemd: start bin/tributary from the archive yourself, or use the container image"
 }
 
+# Sets the variables for curl, wget and the program, in both cases. An installed node has the proxy of its service.
+read_proxy() {
+    # shellcheck source=/dev/null
+    [ ! -e $etc/proxy.env ] || [ ! -e $etc/last-good/service.env ] || . $etc/proxy.env
+    https_proxy=${HTTPS_PROXY:-${https_proxy:-}} no_proxy=${NO_PROXY:-${no_proxy:-}} has_proxy_failed=''
+    case $https_proxy$no_proxy in *\'*) die "HTTPS_PROXY and NO_PROXY must have no quote: write it as %27" ;; esac
+    [ -z "$https_proxy" ] || export https_proxy no_proxy HTTPS_PROXY="$https_proxy" NO_PROXY="$no_proxy"
+}
+
+# Gives the service of a new node the proxy, unless the cores were reached without it.
+save_proxy() {
+    rm -f $etc/proxy.env
+    [ -n "$https_proxy" ] && [ -n "$TRIBUTARY_JOIN$join" ] && [ -z "$has_proxy_failed" ] || return 0
+    mkdir -p $etc
+    (umask 077 && printf "%s='%s'\n" HTTPS_PROXY "$https_proxy" NO_PROXY "$no_proxy" >$etc/proxy.env)
+}
+
 # Puts the wanted service.env and config.yaml into the work folder, and finds the archive.
 prepare() {
     TRIBUTARY_ROLE='' TRIBUTARY_LISTEN='' TRIBUTARY_HOSTS='' TRIBUTARY_JOIN=''
@@ -165,13 +189,27 @@ prepare() {
 # Fetches a URL of a core into a file, and the headers into $work/headers. The core's certificate cannot be verified yet, so the
 # caller must check a hash.
 fetch() {
+    if [ -n "$https_proxy" ]; then
+        has_proxy_failed=''
+        : >"$work/headers"
+        fetch_once "$@" && return
+        # An error with a date is the core's.
+        ! grep -qi '^ *date: ' "$work/headers" || return 1
+        has_proxy_failed=1
+    fi
+    (export no_proxy='*' NO_PROXY='*' && unset https_proxy HTTPS_PROXY && fetch_once "$@")
+}
+
+fetch_once() {
     if have curl; then
-        curl --http1.1 --globoff --noproxy '*' --insecure --silent --show-error --fail --connect-timeout 10 --speed-time 60 \
-            --dump-header "$work/headers" --output "$2" "$1"
+        curl --http1.1 --globoff --insecure --silent --show-error --fail --connect-timeout 10 --speed-time 60 \
+            --suppress-connect-headers --dump-header "$work/headers" --output "$2" "$1"
     else
-        wget --no-proxy --no-check-certificate --quiet --tries 1 --timeout 60 --server-response --output-document "$2" "$1" 2>"$work/headers"
+        wget --no-check-certificate --quiet --tries 1 --timeout 60 --server-response --output-document "$2" "$1" 2>"$work/headers"
     fi
 }
+
+archive_urls() { say "$1" | tr , '\n' | sed '/./s|.*|https://&/tributary.tar.gz|'; }
 
 # Checks that a core can be reached over TCP, and that its clock agrees with this machine's.
 check_cores() {
@@ -187,7 +225,7 @@ check_cores() {
                 "Correct the wrong one, as with 'timedatectl set-ntp true', and run this again"
         return 0
     done
-    die "no core answers at $join: allow TCP from this machine to these ports, and run this again"
+    die "no core answers at $join: allow TCP from this machine to one of these ports, or name a proxy that allows it in HTTPS_PROXY, and run this again"
 }
 
 # Sets `archive` to a file whose hash is `sha256`.
@@ -198,7 +236,7 @@ find_archive() {
     elif [ -n "$sha256" ]; then
         [ -n "$join" ] || die "--sha256 needs --archive, or --join with the cores that serve the archive"
         # shellcheck disable=SC2046 # one URL for each core
-        download $(say "$join" | tr , '\n' | sed 's|.*|https://&/tributary.tar.gz|')
+        download $(archive_urls "$join")
     elif [ "$here" = /usr/lib/tributary ]; then
         # The package manager may replace its file while this run waits for the upgrade lock.
         archive=$work/tributary.tar.gz
@@ -208,7 +246,8 @@ find_archive() {
         [ -r "$archive" ] || die "there is no $archive: name the archive with --archive"
     elif [ "$role" = edge ] && served=$(ask find-archive); then
         sha256=${served% *}
-        download "${served#* }"
+        # shellcheck disable=SC2046 # The edge may reach the cores only under the addresses with which it has joined.
+        download "${served#* }" $(archive_urls "${TRIBUTARY_JOIN#--join }")
     else
         [ "$role" = core ] || say "No core offers a release, so this edge keeps its own."
         archive=$opt/good/tributary.tar.gz
@@ -300,6 +339,15 @@ activate() {
 # shellcheck disable=SC2086 # lists of arguments
 health() { $opt/current/bin/tributary health --config $etc/running/config.yaml $TRIBUTARY_LISTEN "$@" 2>&1; }
 
+# Prints how an edge can reach the cores, and what to ask of the network team.
+# shellcheck disable=SC2086 # lists of arguments
+check_network() {
+    [ "$role" = edge ] || return 0
+    set -- $TRIBUTARY_JOIN
+    [ ! -e "$work/token" ] || set -- "$@" --token-file "$work/token"
+    $opt/current/bin/tributary edge --check --data $data --config $etc/running/config.yaml "$@" || true
+}
+
 # Asks the cluster, through the release that is known to work.
 # shellcheck disable=SC2086 # lists of arguments
 ask() { $opt/good/bin/tributary installer --data $data --config $etc/last-good/config.yaml $TRIBUTARY_LISTEN $TRIBUTARY_JOIN ${join:+--join "$join"} "$@"; }
@@ -376,6 +424,7 @@ install_first() {
     install -d -m 750 -g tributary $first_start
     say "TRIBUTARY_FIRST_START=\"$arguments\"" >$first_start/service.env
     [ ! -e "$work/token" ] || install -m 640 -g tributary "$work/token" $first_start/
+    save_proxy
 
     say "Starting the $role."
     activate "$new" "$work"
@@ -383,13 +432,18 @@ install_first() {
     if ! await_health $start_timeout 0 && { has_ended || ! is_enrolled; }; then
         service_log | tail -n 15 >&2
         systemctl --quiet disable --now tributary.service
+        check_network >&2
         die "$problem"
     fi
     accept
-    if ! await_health 20 0 --strict --allow-losses; then
-        case $problem in "core: "*) say "The cores answer over TCP, and not over UDP. Allow UDP from this machine to their port 7443: the edge then connects by itself." >&2 ;; esac
-        die "$(ask name) is installed, and not healthy yet: $problem"
+    check_network
+    if [ "$role" = edge ]; then
+        say "Waiting for the first data of the edge to arrive."
+        set -- $delivery_timeout 0 --delivered
+    else
+        set -- 20 0
     fi
+    await_health "$@" --strict --allow-losses || die "$(ask name) is installed, and not healthy yet: $problem"
     health --strict >/dev/null || say "$problem" >&2
     report --wait 10s report "$release" || true
     say "$(ask name) runs release $release. Its configuration is $etc/config.yaml, and 'journalctl -u tributary' shows its log."

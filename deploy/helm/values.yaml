@@ -81,6 +81,8 @@ core:
     loadBalancerSourceRanges: []
     # The host names and IP addresses that those edges use, for the cores' certificates.
     hosts: []
+    # A further TCP port that leads to port 7444, such as 443 for sites that may reach no other port. 0 is none.
+    extraAdminPort: 0
     # With the type NodePort, each core has two ports: 30740 (UDP) and 30741 (TCP) for core 0, 30742 and 30743 for core 1, …
     firstNodePort: 30740
   # Like `config` above, but only for the cores. examples/single-sign-on.yaml sets the section `oidc` here.

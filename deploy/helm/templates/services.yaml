@@ -70,5 +70,8 @@ spec:
       nodePort: {{ add $external.firstNodePort (mul 2 $number) $index }}
       {{- end }}
     {{- end }}
+    {{- with $external.extraAdminPort }}
+    - { name: admin-extra, port: {{ int . }}, targetPort: 7444 }
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -6,7 +6,10 @@ locals {
   cluster   = module.cluster.for_cores
   query_url = "https://${module.region[local.first].host}:9090"
   sources   = merge({ for name, core in local.cluster.cores : name => "${core.address}/32" }, var.allowed_cidrs)
-  ports     = { udp = 7443, tcp = 7444 }
+  ports = merge(
+    { udp = { protocol = "udp", number = 7443 }, tcp = { protocol = "tcp", number = 7444 } },
+    { for name in var.open_port_443 ? ["https"] : [] : name => { protocol = "tcp", number = 443 } },
+  )
 }
 
 module "inputs" {
@@ -55,6 +58,8 @@ module "settings" {
   release = module.inputs.release
   regions = module.region
   cluster = local.cluster
+
+  admin_extra = var.open_port_443 ? "0.0.0.0:443" : null
 }
 
 module "release" {
@@ -70,9 +75,9 @@ resource "aws_vpc_security_group_ingress_rule" "nodes" {
   security_group_id = module.region[each.value[0]].security_group_id
   description       = each.value[1]
   cidr_ipv4         = local.sources[each.value[1]]
-  ip_protocol       = each.value[2]
-  from_port         = local.ports[each.value[2]]
-  to_port           = local.ports[each.value[2]]
+  ip_protocol       = local.ports[each.value[2]].protocol
+  from_port         = local.ports[each.value[2]].number
+  to_port           = local.ports[each.value[2]].number
 }
 
 module "instances" {

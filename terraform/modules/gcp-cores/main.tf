@@ -60,6 +60,8 @@ module "settings" {
   regions = module.region
   cluster = local.cluster
   access  = local.is_first ? {} : var.aws_cores.access
+
+  admin_extra = var.open_port_443 ? "0.0.0.0:443" : null
 }
 
 module "release" {
@@ -84,7 +86,7 @@ resource "google_compute_firewall" "nodes" {
 
   allow {
     protocol = "tcp"
-    ports    = ["7444"]
+    ports    = var.open_port_443 ? ["7444", "443"] : ["7444"]
   }
 }
 

@@ -174,3 +174,10 @@ variable "tags" {
   default     = {}
   nullable    = false
 }
+
+variable "open_port_443" {
+  description = "Whether the cores also serve their admin port on 443/tcp to allowed_cidrs, for sites that may reach no other port."
+  type        = bool
+  default     = false
+  nullable    = false
+}

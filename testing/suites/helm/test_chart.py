@@ -77,6 +77,11 @@ def test_pods_wait_for_a_load_balancer_before_they_stop(role, grace):
     assert seconds() == seconds(*BALANCER, "--kube-version=1.29.0") == [grace]
 
 
+def test_edges_elsewhere_can_reach_the_admin_port_on_443():
+    service = manifest("Service", "core-0-external", *PRODUCTION, "--set", "core.external.extraAdminPort=443")
+    assert "port: 443, targetPort: 7444" in service and "port: 7444" in service
+
+
 def test_production_opens_the_ports_of_the_cores_only_to_its_edges():
     for number in range(3):
         service = manifest("Service", f"core-{number}-external", *PRODUCTION)

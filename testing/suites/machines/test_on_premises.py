@@ -4,8 +4,9 @@ import re
 
 import pytest
 
+from testing.harness import processes, tools, write_file
 from testing.harness.waiting import eventually
-from testing.suites.machines.machine import Machine, run, send_and_await
+from testing.suites.machines.machine import GATEWAY, Machine, run, send_and_await
 
 pytestmark = [pytest.mark.root("starts containers"), pytest.mark.needs("dist", "release")]
 
@@ -24,16 +25,21 @@ def core(site, archives):
     return core
 
 
-def new_edge(core, kind):
+@pytest.fixture(scope="module")
+def tinyproxy():
+    tools.require(tinyproxy="tinyproxy-bin")
+
+
+def new_edge(core, kind, token_flags=""):
     """Returns a machine without Tributary, and the install command for it."""
     edge = Machine(core.site, "edge", "198.18.1.1", kind, {"/etc/sudoers.d/owner": "owner ALL=(ALL) NOPASSWD: ALL\n"})
     edge.boot().sh("useradd --create-home owner")
     allow(edge, ADMIN, LINK)
-    return edge, core.ctl(f"edge token --region site --host {edge.address}")
+    return edge, core.ctl(f"edge token --region site --host {edge.address} {token_flags}")
 
 
-def allow(edge, *ports):
-    rules = ["oif lo", "tcp sport 4318", *(f"ip daddr {CORE} {port}" for port in ports)]
+def allow(edge, *ports, address=CORE):
+    rules = ["oif lo", "tcp sport 4318", *(f"ip daddr {address} {port}" for port in ports)]
     chain = "type filter hook output priority 0; policy drop; " + "".join(f"{rule} accept; " for rule in rules)
     run(edge.in_network("nft", "-f", "-"), input=f"flush ruleset\ntable ip site {{ chain out {{ {chain}}}; }}\n")
 
@@ -85,6 +91,30 @@ def test_an_edge_on_debian_11_is_installed_restarted_upgraded_and_uninstalled(co
     assert edge.sh(LEFT) == ""
 
 
+def test_an_edge_that_reaches_only_a_proxy_for_port_443_is_installed_renewed_and_upgraded(tinyproxy, core, archives):
+    core.sh(f"echo 'listen: {{ admin_extra: 0.0.0.0:443 }}' > {CONFIG}; {INSTALL}")
+    core.ctl("settings set cluster.certificate_lifetime 1m")
+    edge, command = new_edge(core, "on-premises", f"--join {CORE}:443")
+    allow(edge, "tcp dport 3128", address=GATEWAY)
+    config = write_file(core.site.folder, "tinyproxy.conf", "Port 3128\nBasicAuth site secret\nConnectPort 443\n")
+
+    def identity():
+        return edge.sh("sha256sum /var/lib/tributary/IDENTITY")
+
+    with processes.background(["tinyproxy", "-d", "-c", config], core.site.folder / "tinyproxy.log"):
+        output = edge.sh(f"export HTTPS_PROXY=http://site:secret@{GATEWAY}:3128; {command}", user="owner")
+        assert "only over TCP" in output and "secret" not in output
+        assert edge.sh("stat -c %a /etc/tributary/proxy.env") == "600"
+        first = identity()
+        eventually(lambda: identity() != first, every=2)
+
+        core.upload(archives.next(), "/root/next.tar.gz")
+        core.sh(f"{INSTALL} --archive /root/next.tar.gz")
+        edge.sh(INSTALL, user="owner")
+        assert edge.sh("readlink /opt/tributary/current") == core.sh("readlink /opt/tributary/current")
+        send_and_await([core.client(edge.address)], core.client(CORE), "through-a-proxy")
+
+
 def test_the_install_command_names_each_obstacle(core):
     edge, command = new_edge(core, "on-premises")
 
@@ -109,6 +139,5 @@ def test_the_install_command_names_each_obstacle(core):
         edge.sh(f"rm {path}")
     assert "the token is unknown" in edge.sh(re.sub(r"(trb1\.\w+\.)", r"\1x", command), user="owner", fails=True)
     allow(edge, ADMIN)
-    assert "Allow UDP" in edge.sh(command, user="owner", fails=True)
-    allow(edge, ADMIN, LINK)
-    eventually(lambda: edge.sh("tributary health --strict && echo healthy"), every=1)
+    assert "only over TCP" in edge.sh(command, user="owner")
+    edge.sh("tributary health --strict --delivered")

@@ -33,6 +33,10 @@ pub struct TokenArgs {
     /// How many nodes can join with the token
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     uses: u32,
+    /// Admin ports for the printed command, if the node reaches the cores under other addresses than
+    /// they advertise, such as port 443
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    join: Vec<String>,
     /// Writes only the token to this file, for the node's --token-file
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -55,7 +59,7 @@ pub enum TokenCommand {
 impl TokenArgs {
     /// `location` is the region of an edge, or the zone of a core.
     pub(crate) async fn create(self, role: Role, location: String) -> Result<()> {
-        let TokenArgs { hosts, name, ttl, uses, token_file, admin } = self;
+        let TokenArgs { hosts, name, ttl, uses, join, token_file, admin } = self;
         let listen = match &hosts[..] {
             [] if location == "*" => " --region REGION --host HOST --listen 0.0.0.0",
             [] => "",
@@ -76,7 +80,11 @@ impl TokenArgs {
         };
         let request =
             CreateTokenRequest { sha256: Fingerprint::of(&secret).to_string(), token: Some(info) };
-        let answer = admin.call(async |core| core.create_token(request).await).await?;
+        let mut answer = admin.call(async |core| core.create_token(request).await).await?;
+        if let Some(first) = join.first() {
+            answer.archive.iter_mut().for_each(|archive| archive.address.clone_from(first));
+            answer.cores = join;
+        }
         let token = JoinToken {
             ca: answer.ca_sha256.try_into().map_err(|error: &str| anyhow!(error))?,
             secret,
@@ -111,7 +119,11 @@ impl TokenArgs {
 /// part of the shell, so no process has the token as an argument.
 fn install_line(archive: &ServedArchive, token: &JoinToken, arguments: &str) -> String {
     let ServedArchive { address, script_sha256, archive_sha256 } = archive;
-    let fetch = r#"{ curl -gfsSk -m 20 --noproxy '*' "$u" || wget -qO- -T 20 -t 1 --no-proxy --no-check-certificate "$u"; } >"$f""#;
+    // Like a node, it tries the proxy of the environment first.
+    let curl = r#"curl -gfsSk -m 20 "$u""#;
+    let wget = r#"wget -qO- -T 20 -t 1 --no-check-certificate "$u""#;
+    let fetch =
+        format!(r#"{{ {curl} || {curl} --noproxy '*' || {wget} || {wget} --no-proxy; }} >"$f""#);
     let check = format!(r#"echo "{script_sha256}  $f" | sha256sum -c --quiet"#);
     let run =
         format!(r#"echo {token} | sh "$f" {arguments} --sha256 {archive_sha256} --token-file -"#);

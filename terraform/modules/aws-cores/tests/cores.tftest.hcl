@@ -32,6 +32,21 @@ run "one_region" {
   }
 }
 
+run "port_443" {
+  variables {
+    open_port_443 = true
+  }
+
+  assert {
+    condition     = yamldecode(jsondecode(module.settings.json).config).listen.admin_extra == "0.0.0.0:443"
+    error_message = "The cores listen on port 443."
+  }
+  assert {
+    condition     = contains(values(aws_vpc_security_group_ingress_rule.nodes)[*].from_port, 443)
+    error_message = "The firewall admits port 443."
+  }
+}
+
 run "single_sign_on" {
   variables {
     config      = "oidc: { client_id: tributary }"

@@ -32,6 +32,21 @@ run "one_region" {
   }
 }
 
+run "port_443" {
+  variables {
+    open_port_443 = true
+  }
+
+  assert {
+    condition     = yamldecode(jsondecode(module.settings.json).config).listen.admin_extra == "0.0.0.0:443"
+    error_message = "The cores listen on port 443."
+  }
+  assert {
+    condition     = contains(flatten(google_compute_firewall.nodes["europe-west1"].allow[*].ports), "443")
+    error_message = "The firewall admits port 443."
+  }
+}
+
 run "single_sign_on" {
   variables {
     config      = "oidc: { client_id: tributary }"

@@ -6,12 +6,17 @@ locals {
   tls    = { cert_file = "/etc/tributary/tls.pem", key_file = "/etc/tributary/tls.pem" }
   oidc   = { client_secret = "$${file:/etc/tributary/oidc-secret}" }
 
+  listen = merge(
+    { for _ in var.release.tls_secret[*] : "tls" => local.tls },
+    { for address in var.admin_extra[*] : "admin_extra" => address },
+  )
+
   own = try(yamldecode(var.release.config), {})
   added = merge(
     # A load balancer needs 10 s to notice that a node is stopping, and some more to stop sending it new connections.
     { edge = { shutdown = merge({ delay = "20s" }, try(local.own.edge.shutdown, {})) } },
     { for backup in try(var.cluster.backup[*], []) : "backup" => merge(local.backup, { url = backup.url }) },
-    { for _ in var.release.tls_secret[*] : "listen" => { tls = local.tls } },
+    { for _ in length(local.listen) > 0 ? [1] : [] : "listen" => local.listen },
     { for _ in var.release.oidc_secret[*] : "oidc" => local.oidc },
   )
   merged = merge(local.own, { for section, fields in local.added : section => merge(try(local.own[section], {}), fields) })

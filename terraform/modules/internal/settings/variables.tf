@@ -18,3 +18,9 @@ variable "access" {
   type        = map(string)
   default     = {}
 }
+
+variable "admin_extra" {
+  description = "A second address for the admin port of a core."
+  type        = string
+  default     = null
+}
