@@ -25,6 +25,7 @@ NAMES = (
     "backup",
     "recovery",
     "many-edges",
+    "catch-up",
     "latencies",
     "noisy-neighbour",
     "incidents",

@@ -11,7 +11,9 @@ import time
 from pathlib import Path
 
 from testing.harness import tools
+from testing.harness.ports import ADMIN, LINK, SELF_METRICS
 from testing.harness.processes import run
+from testing.harness.server import FIRST_EDGE_GROUP, Server
 
 CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000
 
@@ -30,8 +32,10 @@ def isolated():
         try:
             run(["mount", "--make-rprivate", "/"])
             run(["ip", "link", "set", "lo", "up"])
+            Server.edges_have_own_groups = True
             yield
         finally:
+            Server.edges_have_own_groups = False
             # A thread can change its mount namespace only if it shares its working directory with no other thread.
             if libc.unshare(CLONE_FS) or libc.setns(mounts.fileno(), 0) or libc.setns(network.fileno(), 0):
                 raise OSError(ctypes.get_errno(), "the namespaces cannot be left")
@@ -79,8 +83,22 @@ def throttled(node, share):
 
 def partitioned(node):
     """Drops all packets between this node and the others, while clients still reach it. Use it inside `isolated`."""
+    if node.role == "edge":
+        return _dropped(_from_edge(node, f"th dport {_ports_of(node.cluster.cores, LINK, ADMIN)}"))
     ports = _udp_ports(node)
-    return _dropped(f"udp dport {ports}", f"udp sport {ports}")
+    from_edges = f"meta skgid >= {FIRST_EDGE_GROUP} tcp dport {node.port(ADMIN)}"
+    return _dropped(f"udp dport {ports}", f"udp sport {ports}", from_edges)
+
+
+def udp_blocked(edge, above_bytes=0):
+    """Drops an edge's datagrams, or only the large ones. Use it inside `isolated`."""
+    return _dropped(_from_edge(edge, f"meta l4proto udp meta length > {above_bytes}"))
+
+
+def confined(edge, port):
+    """Lets an edge connect to one TCP port only. Use it inside `isolated`."""
+    opening = f"tcp flags & (syn | ack) == syn tcp dport != {{ {port}, {edge.port(SELF_METRICS)} }}"
+    return _dropped(_from_edge(edge, "meta l4proto udp"), _from_edge(edge, opening))
 
 
 def link_broken(one, other, percent=100, both_ways=True):
@@ -94,11 +112,22 @@ def link_broken(one, other, percent=100, both_ways=True):
 
 @contextlib.contextmanager
 def _dropped(*matches):
-    rules = " ".join(f"{match} drop;" for match in matches)
-    chain = f"type filter hook input priority 0; {rules}"
-    run(["nft", "-f", "-"], input=f"table inet partition {{ chain input {{ {chain} }}; }}\n")
+    """Packets are marked when they leave, and dropped when they arrive, so that the sender gets no error."""
+    rules = " ".join(f"{match} meta mark set 1;" for match in matches)
+    output = f"chain output {{ type filter hook output priority 0; {rules} }}"
+    arrival = "chain input { type filter hook input priority 0; meta mark 1 drop; }"
+    run(["nft", "-f", "-"], input=f"table inet partition {{ {output}; {arrival}; }}\n")
     yield
     run(["nft", "delete", "table", "inet", "partition"])
+
+
+def _from_edge(edge, match):
+    """An edge has a new port for each connection, so its packets are known by its group."""
+    return f"meta skgid {FIRST_EDGE_GROUP + edge.offset} {match}"
+
+
+def _ports_of(nodes, *ports):
+    return f"{{ {', '.join(str(node.port(port)) for node in nodes for port in ports)} }}"
 
 
 def _udp_ports(node):

@@ -14,6 +14,7 @@ from testing.harness.waiting import DEADLINE_SECONDS
 
 # The exit codes of `ctl status`. The last one needs `--strict`.
 HEALTHY, DEGRADED, UNHEALTHY, HAS_WARNINGS = 0, 3, 4, 5
+FIRST_EDGE_GROUP = 30_000
 
 
 def default_binary():
@@ -47,6 +48,9 @@ class Server(Client):
     Each start writes `config`, a dictionary or a YAML text, to a file, and adds `environment` to the process's.
     """
 
+    # Whether each edge runs with the group id `FIRST_EDGE_GROUP` plus its offset, which firewall rules can match.
+    edges_have_own_groups = False
+
     def __init__(self, directory, *flags, config=None, offset=None, binary=None, role="dev"):
         super().__init__(ports.free_offset() if offset is None else offset)
         self.owns_offset = offset is None
@@ -78,9 +82,9 @@ class Server(Client):
         command, log = self.command(), processes.open_log(self.log)
         log.write(f"--- {' '.join(command)}\n".encode())
         self.began, self.is_ready, self.printed, self._heard = time.monotonic(), False, [], threading.Event()
-        self.process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, env=os.environ | self.environment
-        )
+        group = FIRST_EDGE_GROUP + self.offset if self.role == "edge" and self.edges_have_own_groups else None
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": log}
+        self.process = subprocess.Popen(command, **streams, env=os.environ | self.environment, group=group)
         self._reader = threading.Thread(target=self._read, args=(self.process, log), daemon=True)
         self._reader.start()
 
