@@ -102,6 +102,7 @@ impl Edge {
         let (commands_in, commands) = mpsc::unbounded_channel();
         let (totals_requests_in, totals_requests) = mpsc::channel(MAX_WAITING);
         let inputs = SequencerInputs { commands, totals_requests };
+        let is_remote = shards.is_remote();
         let opened = Self::start(
             options.clone(),
             Some(producer),
@@ -118,6 +119,9 @@ impl Edge {
         let known = KnownGroupsFile { dir, files, groups: groups.clone(), clock: clock.clone() };
         known.load().await?;
         let metrics = sequencer.metrics().clone();
+        if is_remote {
+            metrics.feed.start(Some(config.layout.window_ms() + options.grace.as_millis() as u32));
+        }
         let dedup = sequencer.dedup().clone();
         let handle = EdgeHandle {
             producer,

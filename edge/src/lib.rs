@@ -33,6 +33,7 @@ mod edge;
 mod edge_id;
 mod error;
 mod exemplars;
+mod feed_tracker;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod input;

@@ -11,6 +11,7 @@ use tributary_runtime::{BudgetMetrics, Histogram, Metric, NamedBudget, metric_sp
 use tributary_wal::Damage;
 
 use crate::dedup::FingerprintSample;
+use crate::feed_tracker::FeedTracker;
 use crate::input::answer::TraceResponse;
 
 metrics! {
@@ -158,6 +159,7 @@ metrics! {
         pub receivers: Arc<ReceiverMetrics>,
         pub journal_error: JournalError,
         pub sampled_requests: FingerprintSample,
+        pub(crate) feed: FeedTracker,
         pub(crate) unacked_since: UnackedSince,
         pub(crate) ack_seconds: AckSeconds,
         pub(crate) queue: Arc<BudgetMetrics>,

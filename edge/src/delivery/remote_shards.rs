@@ -164,7 +164,7 @@ impl RemoteShards {
     }
 
     /// Introduces the edge to its cluster, and reports its status: every ten seconds, and when it
-    /// has a new tenant registry.
+    /// has a new tenant registry or its feed has grown.
     async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
         let mut registries = self.access.subscribe();
         let mut catch_up = CatchUp::default();
@@ -175,6 +175,7 @@ impl RemoteShards {
             let lasts = catch_up.estimate(Instant::now(), metrics.outbox_messages.get());
             let catch_up_s = lasts.filter(|_| has_backlog).map(|lasts| lasts.as_secs());
             let is_signing_on = *self.is_signed_off.borrow();
+            let feed = metrics.feed.due_report().filter(|_| self.reports_feed());
             let hello = Hello {
                 is_signing_on,
                 waiting_messages: metrics.outbox_messages.get(),
@@ -184,7 +185,13 @@ impl RemoteShards {
                 link: Some(EdgeLink { has_backlog, catch_up_s, ..EdgeLink::default() }),
                 ..self.hello(edge)
             };
-            let found = self.join(hello.clone()).await;
+            let with_feed = Hello {
+                feed: feed.as_ref().map(|feed| feed.encoded.clone().into()),
+                replaces_feed: feed.as_ref().is_some_and(|feed| feed.is_replacement),
+                ..hello.clone()
+            };
+            let found = self.join(with_feed).await;
+            feed.iter().for_each(|feed| metrics.feed.confirm(feed));
             if self.is_signed_off.send_replace(false)
                 && let Err(error) = self.files.remove(SIGNED_OFF).await
             {
@@ -215,6 +222,8 @@ impl RemoteShards {
             tokio::select! {
                 _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
                 _ = registries.changed() => {}
+                _ = async { tokio::join!(metrics.feed.await_report(), sleep(FEED_PAUSE)) },
+                    if self.reports_feed() => {}
             }
         }
     }
@@ -252,6 +261,10 @@ impl RemoteShards {
 
     pub fn trusted_cas(&self) -> watch::Receiver<Option<TrustedCas>> {
         self.trusted_cas.subscribe()
+    }
+
+    fn reports_feed(&self) -> bool {
+        *self.level.borrow() >= Levels::FEEDS
     }
 
     fn form(&self) -> Form {
@@ -414,6 +427,8 @@ impl ReplicaElector for RemoteShards {
 const BACKLOG_AGE: Duration = Duration::from_secs(60);
 /// The time between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
+/// The least time before a report that only a new feed causes.
+const FEED_PAUSE: Duration = Duration::from_secs(1);
 /// The backoff between two attempts to reach a core.
 const CONNECT_BACKOFF: Duration = Duration::from_secs(1);
 /// The backoff between two attempts of a `Watch`, which has to reach the next core well within two

@@ -109,7 +109,13 @@ impl Sequencer {
         self.known_series.begin_flush(self.began.elapsed(), confirmations);
         // A shard may reject the batches of an earlier process, so no others depend on them.
         let is_current = Some(producer) == self.current;
-        let is_known = |row: &SampleRow<'_>| is_current && self.known_series.check_and_add(row);
+        let is_known = |row: &SampleRow<'_>| {
+            let is_known = is_current && self.known_series.check_and_add(row);
+            if !is_known {
+                self.metrics.feed.add_series(row);
+            }
+            is_known
+        };
         let prepare =
             || self.journal_state.prepare_flush(producer, scope, watermark_ms, shards, is_known);
         let Some(flush) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };

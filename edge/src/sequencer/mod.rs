@@ -477,6 +477,7 @@ impl Sequencer {
 
     fn observe_open(&mut self) {
         self.observe_next = Instant::now() + OBSERVE_EVERY;
+        self.metrics.feed.add_groups(&self.groups);
         let (deltas, bytes) = self.journal_state.open();
         self.metrics.open_deltas.set(deltas as u64);
         self.metrics.open_bytes.set(bytes as u64);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tributary_access::TenantRegistry;
 use tributary_link::pki::PeerName;
+use tributary_model::Feed;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_runtime::DAY_MS;
@@ -31,6 +32,8 @@ pub struct ClusterMetadata {
     pub rule_files: Arc<Documents>,
     /// The edges by their ids, in hexadecimal digits.
     pub edges: BTreeMap<String, EdgeMember>,
+    /// What the edges have sent lately, by their ids.
+    pub feeds: BTreeMap<String, Arc<Feed>>,
     pub placements: BTreeMap<RaftGroupId, Placement>,
     pub backup: Arc<BackupState>,
     pub losses: Arc<Losses>,
@@ -135,12 +138,20 @@ impl ClusterMetadata {
         let mut audit = AuditLog::clone(&self.audit);
         audit.sections.retain(|owner, _| *owner == AuditOwner::Operators);
         ClusterMetadata {
+            feeds: BTreeMap::new(),
             placements: BTreeMap::new(),
             backup: Arc::default(),
             audit: Arc::new(audit),
             sign_outs: Arc::default(),
             ..self.clone()
         }
+    }
+
+    /// What an edge may have sent lately.
+    pub fn feed(&self, edge: EdgeId) -> Arc<Feed> {
+        let id = edge.to_string();
+        let region = || self.edges.get(&id).map_or("", |edge| &edge.region);
+        self.feeds.get(&id).cloned().unwrap_or_else(|| Feed::unreported(region()).into())
     }
 
     /// The name and the region of an edge, or its id if it is unknown.

@@ -34,7 +34,8 @@ stored_struct!(ClusterMetadata {
     backup,
     losses,
     audit,
-    sign_outs
+    sign_outs,
+    feeds
 });
 stored_struct!(SignOuts { by_user, forgotten_ms });
 stored_field!(AuditOwner as String, |owner| owner.name().into(), |name| AuditOwner::from_name(
@@ -106,6 +107,7 @@ stored_enum!(Content in content {} wrapping Metadata, RuleStates);
 stored_enum!(MetadataCommand in metadata_command {
     Barrier {},
     JoinEdge { id, member },
+    PutFeed { id, feed },
     RemoveEdges { ids },
     ExpireEdges { now_ms },
     PutCore { id, member },

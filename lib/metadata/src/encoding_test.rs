@@ -11,7 +11,7 @@ use tributary_access::{
 };
 use tributary_link::pki::{PeerName, TrustedCas};
 use tributary_model::{
-    AttributeSum, Duration, Rename, Sampling, SpanFilter, SpanProcessing, Tenant,
+    AttributeSum, Duration, Feed, Rename, Sampling, SeriesKind, SpanFilter, SpanProcessing, Tenant,
 };
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
@@ -230,7 +230,16 @@ fn removals() -> Vec<MetadataCommand> {
         ChangeRegistry(RegistryChange::DeleteTenant { name: Tenant::default() }),
         ChangeRollout(RolloutChange::ForgetFailures),
         FinishRebuilds { timelines: [(1, Timeline(1))].into() },
+        PutFeed { id: "0a".into(), feed: feed().into() },
     ]
+}
+
+fn feed() -> Feed {
+    let mut feed = Feed::default();
+    feed.max_lag_ms = Some(12_000);
+    feed.add(&Tenant::default(), SeriesKind::Spans, &[(Feed::SERVICE, "pay")]);
+    feed.add(&Tenant::default(), SeriesKind::Samples, &[("job", "node")]);
+    feed
 }
 
 fn core(id: u64) -> CoreMember {

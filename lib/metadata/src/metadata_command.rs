@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tributary_access::{Fingerprint, RegistryChange};
 use tributary_link::pki::PeerName;
+use tributary_model::Feed;
 use tributary_proto::link::CoreMember;
 use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
@@ -37,6 +38,11 @@ pub enum MetadataCommand {
     JoinEdge {
         id: String,
         member: EdgeMember,
+    },
+    /// Replaces the feed of an edge. It needs the format level `Levels::FEEDS`.
+    PutFeed {
+        id: String,
+        feed: Arc<Feed>,
     },
     RemoveEdges {
         ids: Vec<String>,
@@ -142,6 +148,7 @@ impl ClusterMetadata {
         let before = self.membership.clone();
         self.carry_out(command)?;
         self.forget_departed_cores();
+        self.feeds.retain(|id, _| self.edges.contains_key(id));
         self.forget_releases_of_removed_nodes();
         self.membership.version += u64::from(self.membership != before);
         Ok(())
@@ -153,6 +160,7 @@ impl ClusterMetadata {
             MetadataCommand::Audited { record, command } => self.audited(*record, *command)?,
             MetadataCommand::RecordAudit(record) => self.add_to_audit_log(record),
             MetadataCommand::JoinEdge { id, member } => self.join_edge(id, member)?,
+            MetadataCommand::PutFeed { id, feed } => _ = self.feeds.insert(id, feed),
             MetadataCommand::ExpireEdges { now_ms } => self.expire_edges(now_ms),
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,

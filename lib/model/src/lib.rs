@@ -12,12 +12,14 @@
 //!   stored.
 //! - A [`SampleValue`] of a stored series is a float, a [`NativeHistogram`] or a
 //!   [`SampleExemplar`].
+//! - A [`Feed`] summarises the series that an edge has sent lately.
 //! - [`Limit`] is the table of limits on what clients send.
 
 mod batches;
 pub mod codec;
 mod compensated_sum;
 mod encoding;
+mod feed;
 mod ha_labels;
 mod histogram;
 mod id_hasher;
@@ -40,6 +42,7 @@ pub use batches::request_samples::{RequestSamples, RequestSamplesBuilder, Sample
 pub use batches::section::{Deltas, Section, is_mostly_references, sections};
 pub use compensated_sum::compensated_add;
 pub use encoding::Encoding;
+pub use feed::{Feed, LabelValues, SeriesKind};
 pub use ha_labels::HaLabels;
 pub use histogram::{
     HistogramBucket, HistogramPart, InvalidHistogram, MixedSchemas, NativeHistogram,

@@ -3,7 +3,7 @@
 
 use tributary_link::compression::{Inflater, MAX_INFLATED_BYTES};
 use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};
-use tributary_model::{DeltaSet, decode_exemplars, sections};
+use tributary_model::{DeltaSet, Feed, decode_exemplars, sections};
 use tributary_proto::ProducerMessage;
 use tributary_proto::link::{LinkRequest, RequestKind};
 use tributary_wal::message::{
@@ -28,6 +28,14 @@ pub fn check(mut data: &[u8]) {
     }
     if let Some(RequestKind::Relay(relay)) = &request.kind {
         assert!(!matches!(relay.inner(), Some(RequestKind::Relay(_))));
+    }
+    if let Some(RequestKind::Hello(hello)) = &request.kind
+        && let Some(Ok(reported)) = hello.feed.as_deref().map(Feed::decode)
+    {
+        // The cluster metadata has to be readable with the result.
+        let mut stored = Feed::default();
+        stored.merge(&reported);
+        assert_eq!(Feed::decode(&stored.encode()), Ok(stored));
     }
     if let Some(RequestKind::ProposeBundle(bundle)) = &request.kind
         && let Ok(messages) = messages_of(bundle, &bulk)

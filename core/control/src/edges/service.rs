@@ -15,6 +15,7 @@ use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
+use tributary_model::Feed;
 use tributary_model::codec::DecodeError;
 use tributary_proto::link::{
     BundleResponse, CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, Levels,
@@ -89,6 +90,8 @@ impl EdgeService<'_> {
             sampled_requests,
             now_ms,
             link,
+            feed,
+            replaces_feed,
         } = hello;
         let clock_offset_ms = now_ms.map(|now_ms| now_ms.saturating_sub(self.cluster.now_ms()));
         self.check_serving()?;
@@ -107,6 +110,9 @@ impl EdgeService<'_> {
         let levels = levels.unwrap_or_default();
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
         self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
+        if let Some(feed) = feed.filter(|_| membership.level >= Levels::FEEDS) {
+            self.put_feed(id, &feed, replaces_feed).await?;
+        }
         self.duplicates.add(self.peer.name.to_string(), sampled_requests);
         let report = EdgeReport {
             waiting_messages,
@@ -338,8 +344,23 @@ impl EdgeService<'_> {
         if state.edges.get(&id) == Some(&member) {
             return Ok(());
         }
-        let join = MetadataCommand::JoinEdge { id, member };
-        match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.change(join))).await {
+        self.change(MetadataCommand::JoinEdge { id, member }).await
+    }
+
+    async fn put_feed(&self, id: EdgeId, reported: &[u8], replaces: bool) -> Answered<()> {
+        let id = id.to_string();
+        let reported = Feed::decode(reported).map_err(unreadable)?;
+        let known = self.cluster.metadata().feeds.get(&id).cloned();
+        let mut feed = known.as_deref().filter(|_| !replaces).cloned().unwrap_or_default();
+        feed.merge(&reported);
+        if known.as_deref() == Some(&feed) {
+            return Ok(());
+        }
+        self.change(MetadataCommand::PutFeed { id, feed: feed.into() }).await
+    }
+
+    async fn change(&self, command: MetadataCommand) -> Answered<()> {
+        match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.change(command))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(ChangeError::Refused(reason))) => {
                 Err(EdgeRejection::Unavailable(reason.to_string()))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tributary_model::Duration;
+use tributary_model::{Duration, Feed};
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
 
@@ -22,6 +22,7 @@ unchanged!(bool, u32, u64, i64, f64, String, Bytes, CoreMember);
 stored_field!(u16 as u32, |value| (*value).into(), |field| field.try_into().ok());
 stored_field!(Arc<str> as String, |value| value.to_string(), |field| Some(field.into()));
 stored_field!(Duration as u64, |value| value.as_ms(), |ms| Some(Duration::ms(ms)));
+stored_field!(Feed as Bytes, |feed| feed.encode().into(), |encoded| Feed::decode(&encoded).ok());
 stored_field!(Timeline as u32, |timeline| timeline.0, |number| Some(Timeline(number)));
 stored_field!(Levels as Option<Levels>, |value| Some(*value), |required| required);
 stored_field!(CoreMember as Option<CoreMember>, |value| Some(value.clone()), |required| required);

@@ -102,6 +102,7 @@ impl ClusterMetadata {
             | RecordAudit(_)
             | SignOut { .. }
             | JoinEdge { .. }
+            | PutFeed { .. }
             | ExpireEdges { .. }
             | JournalSent { .. }
             | Placed { .. }

@@ -4,8 +4,8 @@ use prost::Message;
 use prost::encoding::{int64, uint32};
 use tributary_link::compression::Compressor;
 use tributary_model::{
-    BatchWriter, Delta, DeltaSet, Group, GroupContent, Layout, RequestSamplesBuilder, Tenant,
-    WindowEnd,
+    BatchWriter, Delta, DeltaSet, Feed, Group, GroupContent, Layout, RequestSamplesBuilder,
+    SeriesKind, Tenant, WindowEnd,
 };
 use tributary_proto::link::{Hello, LinkRequest, Propose, ProposeBundle, RequestKind};
 use tributary_proto::{
@@ -86,7 +86,10 @@ pub(super) fn link_frames() -> Vec<Vec<u8>> {
     };
     let propose =
         |payload| frame(RequestKind::Propose(Propose::default()), &encode_message(&batch(payload)));
-    let hello = frame(RequestKind::Hello(Hello::default()), &[]);
+    let mut feed = Feed::default();
+    feed.add(&Tenant::default(), SeriesKind::Spans, &[("region", "eu"), (Feed::SERVICE, "pay")]);
+    let hello = Hello { feed: Some(feed.encode().into()), ..Hello::default() };
+    let hello = frame(RequestKind::Hello(hello), &[]);
     // The larger batch is compressed.
     let batches = [deltas(1), deltas(30), samples_with_references()].map(propose);
     let records = [deltas(1), deltas(30)].map(|payload| encode_message(&batch(payload)));

@@ -1,0 +1,180 @@
+//! Keeps the [`Feed`] of an edge, and decides when the cores have to hear of it (decision 0109).
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tributary_model::codec::Reader;
+use tributary_model::{Family, Feed, Field, Group, Labels, Naming, SampleRow, SeriesKind};
+use tributary_otlp::{GroupIndex, GroupNumber, GroupTable};
+
+/// After this time the feed replaces the one that the cores have, and begins again. So they forget
+/// a service one to two of these periods after its last span.
+const PERIOD: Duration = Duration::from_secs(24 * 3600);
+/// An unchanged feed is repeated after this time, in case the cluster was restored from a backup.
+const REPEAT_EVERY: Duration = Duration::from_secs(3600);
+
+#[derive(Debug, Default)]
+pub(crate) struct FeedTracker {
+    /// `None` in an edge that accepts no requests, and in the built-in edge of a core.
+    state: Mutex<Option<State>>,
+    grown: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    feed: Feed,
+    began: Instant,
+    /// The groups from this number on are not in the feed yet.
+    next_group: GroupNumber,
+    /// Counts the changes of the feed.
+    version: u64,
+    /// The version that the cores have confirmed, and when they did.
+    confirmed: Option<(u64, Instant)>,
+}
+
+pub(crate) struct FeedReport {
+    pub(crate) encoded: Vec<u8>,
+    /// Whether the feed has all that the edge has sent in a whole period.
+    pub(crate) is_replacement: bool,
+    version: u64,
+}
+
+impl FeedTracker {
+    pub(crate) fn start(&self, max_lag_ms: Option<u32>) {
+        *self.state.lock() = Some(State::new(max_lag_ms));
+    }
+
+    /// Adds the groups that are new since the last call.
+    pub(crate) fn add_groups(&self, groups: &GroupTable) {
+        let mut state = self.state.lock();
+        let groups = groups.read();
+        let Some(state) = state.as_mut().filter(|state| state.next_group < groups.next_number())
+        else {
+            return;
+        };
+        let first = std::mem::replace(&mut state.next_group, groups.next_number());
+        let naming = Naming::default();
+        let slots = (0..groups.slots() as u32).map(GroupIndex);
+        let active = slots.filter(|slot| groups.is_known(*slot)).map(|slot| groups.get(slot));
+        for group in active.filter(|group| group.number >= first && !group.tenant.is_system()) {
+            let mut labels = Vec::new();
+            let family = Group::read_fields(group.encoded, |field, value| match field {
+                Field::Service => labels.push((Feed::SERVICE.into(), value)),
+                Field::External(_) | Field::Label(_) => labels.push((naming.label(field), value)),
+                _ => {}
+            });
+            let kind =
+                if family == Ok(Family::Otlp) { SeriesKind::Samples } else { SeriesKind::Spans };
+            let labels = Vec::from_iter(labels.iter().map(|(name, value)| (name.as_str(), *value)));
+            if state.feed.add(group.tenant, kind, &labels) {
+                self.note_change(state);
+            }
+        }
+    }
+
+    pub(crate) fn add_series(&self, row: &SampleRow<'_>) {
+        let mut state = self.state.lock();
+        let Some(state) = state.as_mut().filter(|_| !row.tenant.is_system()) else { return };
+        let mut labels = Vec::new();
+        Labels::read(&mut Reader::new(row.labels), |name, value| labels.push((name, value)))
+            .expect("the labels of a row were checked");
+        if state.feed.add(row.tenant, SeriesKind::Samples, &labels) {
+            self.note_change(state);
+        }
+    }
+
+    /// Returns `None` if the cores know all that they have to.
+    pub(crate) fn due_report(&self) -> Option<FeedReport> {
+        let mut state = self.state.lock();
+        let state = state.as_mut()?;
+        let is_known =
+            |(version, at): (u64, Instant)| version == state.version && at.elapsed() < REPEAT_EVERY;
+        if state.confirmed.is_some_and(is_known) {
+            return None;
+        }
+        state.feed.limit();
+        let is_replacement = state.began.elapsed() >= PERIOD;
+        Some(FeedReport { encoded: state.feed.encode(), is_replacement, version: state.version })
+    }
+
+    /// Notes that the cluster has stored a report.
+    pub(crate) fn confirm(&self, report: &FeedReport) {
+        let mut state = self.state.lock();
+        let Some(state) = state.as_mut() else { return };
+        if report.is_replacement && report.version == state.version {
+            *state = State::new(state.feed.max_lag_ms);
+        } else {
+            state.confirmed = Some((report.version, Instant::now()));
+        }
+    }
+
+    /// Waits until the feed has something that the cores lack.
+    pub(crate) async fn await_report(&self) {
+        let is_news =
+            |state: &State| state.confirmed.map(|(known, _)| known) != Some(state.version);
+        while !self.state.lock().as_ref().is_some_and(is_news) {
+            self.grown.notified().await;
+        }
+    }
+
+    fn note_change(&self, state: &mut State) {
+        state.version += 1;
+        self.grown.notify_one();
+    }
+}
+
+impl State {
+    fn new(max_lag_ms: Option<u32>) -> Self {
+        let mut feed = Feed::default();
+        feed.max_lag_ms = max_lag_ms;
+        let began = Instant::now();
+        State { feed, began, next_group: GroupNumber(0), version: 0, confirmed: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_model::Tenant;
+    use tributary_model::codec::Writer;
+
+    use super::*;
+
+    fn add_service(groups: &GroupTable, service: &str) {
+        let group = Group { service: service.into(), ..Group::default() };
+        let mut w = Writer::new();
+        group.encode(&mut w);
+        let tenant = Tenant::default();
+        let encoded = w.into_bytes();
+        groups.intern_all(&tenant, [(group.id(&tenant), &encoded[..])].into_iter(), |_, _| {});
+    }
+
+    /// The services in the report that is due, and whether it is a replacement.
+    fn report(tracker: &FeedTracker, groups: &GroupTable) -> Option<(String, bool)> {
+        tracker.add_groups(groups);
+        let report = tracker.due_report()?;
+        tracker.confirm(&report);
+        let feed = Feed::decode(&report.encoded).unwrap();
+        let series = feed.series(&Tenant::default(), SeriesKind::Spans);
+        let services = series.flat_map(|series| series.get(Feed::SERVICE).unwrap());
+        Some((Vec::from_iter(services.map(String::as_str)).join(" "), report.is_replacement))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn service_is_reported_until_it_was_absent_for_a_whole_period() {
+        let tracker = FeedTracker::default();
+        tracker.start(Some(12_000));
+        let groups = GroupTable::new(10);
+        add_service(&groups, "cart");
+        assert_eq!(report(&tracker, &groups), Some(("cart".into(), false)));
+        assert_eq!(report(&tracker, &groups), None);
+        groups.retire(|_| false);
+        add_service(&groups, "pay");
+        tokio::time::advance(PERIOD).await;
+        assert_eq!(report(&tracker, &groups), Some(("cart pay".into(), true)));
+        assert_eq!(report(&tracker, &groups), Some(("pay".into(), false)));
+        tokio::time::advance(PERIOD).await;
+        assert_eq!(report(&tracker, &groups), Some(("pay".into(), true)));
+    }
+}

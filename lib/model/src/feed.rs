@@ -1,0 +1,313 @@
+//! The **feed** of an edge: a summary of the series that it has sent lately (decision 0109).
+//!
+//! A feed lists the values of some labels. It may cover series that the edge has never sent, but it
+//! leaves none out. So whatever does not fit into its limits is dropped by making the feed wider.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::tenant::Tenant;
+
+/// The most labels that are listed for one kind of series.
+const MAX_LABELS: usize = 32;
+/// The size of the values of one label, in bytes. Only the services may fill the whole feed.
+const MAX_LABEL_BYTES: usize = 4 << 10;
+/// What a tenant takes in the encoding besides its name and its labels, in bytes.
+const TENANT_BYTES: usize = 5;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Feed {
+    /// How far the edge's watermark is behind the clock at most while all is well: its window and
+    /// its grace period. `None` if the edge has not reported a feed.
+    pub max_lag_ms: Option<u32>,
+    tenants: BTreeMap<Tenant, TenantFeed>,
+    /// What the edge may send for any tenant.
+    others: TenantFeed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeriesKind {
+    Spans,
+    /// All series that are not made from spans.
+    Samples,
+}
+
+/// The series of a tenant, by their kind. `None` if there are none of a kind.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct TenantFeed([Option<Arc<LabelValues>>; 2]);
+
+/// The values that some labels have in a set of series, with the empty one for a series that lacks
+/// the label. All other labels may have any value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LabelValues(BTreeMap<String, BTreeSet<String>>);
+
+impl Feed {
+    /// The size of an encoded feed, in bytes. That is some 2,000 services.
+    pub const MAX_BYTES: usize = 48 << 10;
+    /// The label under which the services of spans are listed, whatever their label is called.
+    pub const SERVICE: &str = "service_name";
+
+    /// What is assumed of an edge that reports no feed, as those of release 0.1.0.
+    pub fn unreported(region: &str) -> Self {
+        let region = (!region.is_empty()).then_some(("region", region));
+        let spans = LabelValues::from_series(region.as_slice());
+        Feed { others: TenantFeed([Some(spans.into()), Some(Arc::default())]), ..Feed::default() }
+    }
+
+    /// Adds a series. Returns whether the feed has changed.
+    pub fn add(&mut self, tenant: &Tenant, kind: SeriesKind, labels: &[(&str, &str)]) -> bool {
+        if !self.tenants.contains_key(tenant) {
+            self.tenants.insert(tenant.clone(), TenantFeed::default());
+        }
+        match &mut self.tenants.get_mut(tenant).expect("it was inserted").0[kind as usize] {
+            Some(known) if known.covers(labels) => return false,
+            Some(known) => Arc::make_mut(known).add(labels),
+            none => *none = Some(LabelValues::from_series(labels).into()),
+        }
+        true
+    }
+
+    /// Adds all series of a later feed of the same edge.
+    pub fn merge(&mut self, later: &Feed) {
+        self.max_lag_ms = later.max_lag_ms;
+        for (tenant, series) in &later.tenants {
+            self.tenants.entry(tenant.clone()).or_default().merge(series);
+        }
+        self.others.merge(&later.others);
+        self.limit();
+    }
+
+    /// Makes the feed wider until it has at most [`MAX_BYTES`](Self::MAX_BYTES). The labels with
+    /// the most values go first, so that one tenant does not cost the others theirs.
+    pub fn limit(&mut self) {
+        let tenants = self.tenants.keys().map(|tenant| tenant.as_str().len() + TENANT_BYTES);
+        // The rest is for the lag, the number of tenants, and the kinds of series in `others`.
+        let mut bytes = tenants.sum::<usize>() + 4 * TENANT_BYTES;
+        if bytes > Self::MAX_BYTES / 2 {
+            std::mem::take(&mut self.tenants).values().for_each(|series| self.others.merge(series));
+            bytes = 4 * TENANT_BYTES;
+        }
+        let tenants = self.tenants.values_mut().chain([&mut self.others]);
+        let mut all = Vec::from_iter(tenants.flat_map(|series| series.0.iter_mut().flatten()));
+        let mut labels = Vec::new();
+        for (index, series) in all.iter().enumerate() {
+            for (name, values) in &series.0 {
+                labels.push((label_bytes(name, values), index, name.clone()));
+            }
+        }
+        labels.sort_unstable();
+        for (label_bytes, index, name) in labels {
+            bytes += label_bytes;
+            if bytes > Self::MAX_BYTES {
+                Arc::make_mut(all[index]).0.remove(&name);
+            }
+        }
+    }
+
+    /// The series of one kind that the edge may send for a tenant.
+    pub fn series(
+        &self,
+        tenant: &Tenant,
+        kind: SeriesKind,
+    ) -> impl Iterator<Item = &Arc<LabelValues>> + use<'_> {
+        let listed = self.tenants.get(tenant).into_iter().chain([&self.others]);
+        listed.filter_map(move |series| series.0[kind as usize].as_ref())
+    }
+
+    /// Whether the edge may send any series for a tenant.
+    pub fn includes(&self, tenant: &Tenant) -> bool {
+        self.tenants.contains_key(tenant) || self.others != TenantFeed::default()
+    }
+
+    /// The tenants that the feed names.
+    pub fn tenants(&self) -> impl Iterator<Item = &Tenant> {
+        self.tenants.keys()
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.varint(self.max_lag_ms.unwrap_or(0));
+        self.others.encode(&mut w);
+        w.varint_u64(self.tenants.len() as u64);
+        for (tenant, series) in &self.tenants {
+            w.str(tenant.as_str());
+            series.encode(&mut w);
+        }
+        w.into_bytes()
+    }
+
+    pub fn decode(encoded: &[u8]) -> Result<Self, DecodeError> {
+        if encoded.len() > Self::MAX_BYTES {
+            return Err(DecodeError::Bad("size of a feed"));
+        }
+        let mut r = Reader::new(encoded);
+        let max_lag_ms = r.varint()?.try_into().map_err(|_| DecodeError::Bad("lag"))?;
+        let others = TenantFeed::decode(&mut r)?;
+        let mut tenants = BTreeMap::new();
+        for _ in 0..r.varint()? {
+            let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+            tenants.insert(tenant, TenantFeed::decode(&mut r)?);
+        }
+        r.finish()?;
+        Ok(Feed { max_lag_ms: Some(max_lag_ms), tenants, others })
+    }
+}
+
+impl TenantFeed {
+    fn merge(&mut self, other: &TenantFeed) {
+        for (own, other) in self.0.iter_mut().zip(&other.0) {
+            match (own, other) {
+                (_, None) => {}
+                (Some(own), Some(other)) => Arc::make_mut(own).merge(other),
+                (own, other) => own.clone_from(other),
+            }
+        }
+    }
+
+    fn encode(&self, w: &mut Writer) {
+        for series in &self.0 {
+            w.varint_u64(series.as_ref().map_or(0, |series| series.0.len() as u64 + 1));
+            for (name, values) in series.iter().flat_map(|series| &series.0) {
+                w.str(name);
+                w.varint_u64(values.len() as u64);
+                values.iter().for_each(|value| w.str(value));
+            }
+        }
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut feed = TenantFeed::default();
+        for series in &mut feed.0 {
+            let Some(count) = r.varint()?.checked_sub(1) else { continue };
+            if count > MAX_LABELS as u64 {
+                return Err(DecodeError::Bad("number of labels"));
+            }
+            let mut labels = BTreeMap::new();
+            for _ in 0..count {
+                let name = r.str()?.to_owned();
+                let values = (0..r.varint()?).map(|_| r.str().map(str::to_owned));
+                labels.insert(name, values.collect::<Result<_, _>>()?);
+            }
+            *series = Some(LabelValues(labels).into());
+        }
+        Ok(feed)
+    }
+}
+
+impl LabelValues {
+    /// `None` if the label may have any value.
+    pub fn get(&self, label: &str) -> Option<&BTreeSet<String>> {
+        self.0.get(label)
+    }
+
+    /// The first series decides which labels are listed.
+    fn from_series(labels: &[(&str, &str)]) -> Self {
+        let names = labels.iter().take(MAX_LABELS).map(|(name, _)| (*name).to_owned());
+        let mut values = LabelValues(names.map(|name| (name, BTreeSet::new())).collect());
+        values.add(labels);
+        values
+    }
+
+    fn covers(&self, labels: &[(&str, &str)]) -> bool {
+        self.0.iter().all(|(name, values)| values.contains(value_of(labels, name)))
+    }
+
+    fn add(&mut self, labels: &[(&str, &str)]) {
+        self.0.retain(|name, values| {
+            !values.insert(value_of(labels, name).to_owned()) || fits(name, values)
+        });
+    }
+
+    fn merge(&mut self, other: &LabelValues) {
+        self.0.retain(|name, values| {
+            let Some(more) = other.0.get(name) else { return false };
+            values.extend(more.iter().cloned());
+            fits(name, values)
+        });
+    }
+}
+
+fn value_of<'a>(labels: &[(&str, &'a str)], label: &str) -> &'a str {
+    labels.iter().find(|(name, _)| *name == label).map_or("", |(_, value)| value)
+}
+
+fn fits(name: &str, values: &BTreeSet<String>) -> bool {
+    let limit = if name == Feed::SERVICE { Feed::MAX_BYTES } else { MAX_LABEL_BYTES };
+    label_bytes(name, values) <= limit
+}
+
+/// The size of a label in the encoding, or a little more. No length takes over three bytes.
+fn label_bytes(name: &str, values: &BTreeSet<String>) -> usize {
+    name.len() + 6 + values.iter().map(|value| value.len() + 3).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn tenant(number: usize) -> Tenant {
+        Tenant::new(&format!("team-{number}")).unwrap()
+    }
+
+    fn covers(feed: &Feed, tenant: &Tenant, labels: &[(&str, &str)]) -> bool {
+        feed.series(tenant, SeriesKind::Samples).any(|series| series.covers(labels))
+    }
+
+    #[test]
+    fn tenant_with_too_many_services_costs_the_others_nothing() {
+        let mut feed = Feed::default();
+        for (number, services) in [(0, 1500), (1, 1400), (2, 3)] {
+            for service in 0..services {
+                let labels =
+                    [("region", "eu"), (Feed::SERVICE, &format!("a-service-{service:07}"))];
+                feed.add(&tenant(number), SeriesKind::Samples, &labels);
+            }
+        }
+        feed.limit();
+        let covered = |labels| [0, 1, 2, 3].map(|number| covers(&feed, &tenant(number), labels));
+        assert_eq!(covered(&[("region", "eu"), (Feed::SERVICE, "x")]), [true, false, false, false]);
+        assert_eq!(covered(&[("region", "us"), (Feed::SERVICE, "x")]), [false; 4]);
+    }
+
+    #[test]
+    fn too_many_tenants_become_any_tenant() {
+        let mut feed = Feed::default();
+        for number in 0..5000 {
+            feed.add(&tenant(number), SeriesKind::Samples, &[("region", "eu")]);
+        }
+        feed.limit();
+        let feed = Feed::decode(&feed.encode()).unwrap();
+        let covered = |region| covers(&feed, &tenant(9999), &[("region", region)]);
+        assert_eq!(["eu", "us"].map(covered), [true, false]);
+    }
+
+    proptest! {
+        #[test]
+        fn feed_covers_all_series_of_its_reports_within_its_size(
+            reports in vec(vec((0..20usize, btree_map("[a-e]", "[a-z]{1,2}|x{900}[a-z]", 0..5)), 0..60), 1..4),
+        ) {
+            let pairs = |labels| Vec::from_iter(pairs_of(labels));
+            let mut stored = Feed::default();
+            for series in &reports {
+                let mut report = Feed::default();
+                for (number, labels) in series {
+                    report.add(&tenant(*number), SeriesKind::Samples, &pairs(labels));
+                }
+                report.limit();
+                stored.merge(&Feed::decode(&report.encode()).unwrap());
+            }
+            prop_assert_eq!(&Feed::decode(&stored.encode()).unwrap(), &stored);
+            for (number, labels) in reports.iter().flatten() {
+                prop_assert!(covers(&stored, &tenant(*number), &pairs(labels)));
+            }
+        }
+    }
+
+    fn pairs_of(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, &str)> {
+        labels.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+}
