@@ -117,8 +117,11 @@ impl Core {
                 start_scrubber(&cluster, files.clone(), options.scrub_every, &clock, &mut stages);
 
             let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
-            let series_options =
-                span_series::Options { episodes: rules.episodes(), ..options.series };
+            let series_options = span_series::Options {
+                episodes: rules.episodes(),
+                recorded_from: rules.recorded_from(),
+                ..options.series
+            };
             let local = local_series(&cluster, series_options, clock.clone());
             let mut series = local.clone();
             if joined.edge_member().is_some() {

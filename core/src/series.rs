@@ -30,6 +30,8 @@ pub(crate) fn local_series(
     options.not_awaited = Arc::new(move || for_awaited.membership().not_awaited());
     let for_names = cluster.clone();
     options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
+    let for_feeds = cluster.clone();
+    options.feed = Arc::new(move |edge| for_feeds.metadata().feed(edge));
     let for_losses = cluster.clone();
     options.losses = Arc::new(move |from_ms, to_ms| {
         let metadata = for_losses.metadata();

@@ -33,10 +33,11 @@ mod template;
 pub mod unit_test;
 
 pub use cluster::alertmanager_target::{AlertmanagerClient, AlertmanagerTarget};
-pub use cluster::backfill::{Backfill, RuleFilter};
-pub use cluster::catalogue::{BUILT_IN, ScheduledGroup};
+pub use cluster::backfill::{Backfill, Outages, RuleFilter};
+pub use cluster::catalogue::BUILT_IN;
 pub use cluster::health::RulesHealth;
 pub use cluster::remote_write_target::{RemoteWriteClient, RemoteWriteTarget};
+pub use cluster::scheduled_group::ScheduledGroup;
 pub use cluster::{FileChange, GroupStatus, Options, Rules, RulesError};
 pub use definition::{Alerting, InvalidFile, Rule, RuleGroup, YamlError, parse_file};
 pub use duration::{DurationError, format_duration, parse_duration};

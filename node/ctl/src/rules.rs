@@ -258,7 +258,8 @@ pub(crate) fn print_file(yaml: &str, output: Output) -> Result<()> {
     Ok(())
 }
 
-fn print_backfill(BackfillStatus { request, permille, is_finished, errors, .. }: &BackfillStatus) {
+fn print_backfill(status: &BackfillStatus) {
+    let BackfillStatus { request, permille, is_finished, errors, late_edges, .. } = status;
     let [from, to] = request
         .as_ref()
         .map_or([0, 0], |request| [request.from_ms, request.to_ms])
@@ -266,6 +267,9 @@ fn print_backfill(BackfillStatus { request, permille, is_finished, errors, .. }:
     let progress =
         if *is_finished { "has finished".into() } else { format!("is {} % done", permille / 10) };
     println!("The backfill from {from} to {to} {progress}.");
+    if !late_edges.is_empty() {
+        println!("  It was started by the late data of {}.", late_edges.join(", "));
+    }
     errors.iter().for_each(|error| println!("  It skipped {error}"));
 }
 
@@ -299,6 +303,7 @@ fn backfill_to_json(status: &BackfillStatus) -> Value {
         "percent": f64::from(status.permille) / 10.0,
         "finished": status.is_finished,
         "errors": status.errors,
+        "late_edges": status.late_edges,
     })
 }
 

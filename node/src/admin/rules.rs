@@ -16,7 +16,7 @@ pub(super) fn list(rules: &Rules, tenant: &Tenant) -> ListRulesResponse {
         backfills: rules
             .backfills(tenant)
             .into_iter()
-            .map(|backfill| backfill_status(tenant, backfill))
+            .map(|backfill| backfill_status(rules, tenant, backfill))
             .collect(),
     }
 }
@@ -28,7 +28,7 @@ pub(super) async fn start_backfill(
 ) -> Result<BackfillStatus, Status> {
     let BackfillRequest { file, group, rule, from_ms, to_ms, .. } = request;
     let backfill = rules.backfill(tenant, RuleFilter { file, group, rule }, from_ms, to_ms).await;
-    Ok(backfill_status(tenant, backfill.map_err(status)?))
+    Ok(backfill_status(rules, tenant, backfill.map_err(status)?))
 }
 
 fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatus {
@@ -61,7 +61,8 @@ fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatu
     }
 }
 
-fn backfill_status(tenant: &Tenant, backfill: Backfill) -> BackfillStatus {
+fn backfill_status(rules: &Rules, tenant: &Tenant, backfill: Backfill) -> BackfillStatus {
+    let late_edges = rules.late_edges_of(&backfill);
     let Backfill {
         filter: RuleFilter { file, group, rule },
         from_ms,
@@ -74,5 +75,5 @@ fn backfill_status(tenant: &Tenant, backfill: Backfill) -> BackfillStatus {
     } = backfill;
     let request =
         Some(BackfillRequest { tenant: tenant.to_string(), file, group, rule, from_ms, to_ms });
-    BackfillStatus { request, ordered_ms, permille, is_finished, errors }
+    BackfillStatus { request, ordered_ms, permille, is_finished, errors, late_edges }
 }

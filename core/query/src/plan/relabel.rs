@@ -23,6 +23,12 @@ impl PartialEq for Relabel {
 }
 
 impl Relabel {
+    /// The label that is set.
+    pub(crate) fn target(&self) -> &str {
+        let (Relabel::Replace { to, .. } | Relabel::Join { to, .. }) = self;
+        to
+    }
+
     pub(crate) fn replace([to, replacement, from, pattern]: [String; 4]) -> Result<Self, Error> {
         let invalid = |error: String| {
             Error::Function(format!(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_model::Tenant;
+use tributary_model::{Feed, Tenant};
 use tributary_proto::EdgeId;
 
 use super::SpanSeries;
@@ -15,6 +15,8 @@ pub struct Freshness {
     pub edges: Vec<EdgeWatermark>,
     /// Whether every shard has a caught-up replica that answers.
     pub has_all_shards: bool,
+    /// When the reading began.
+    pub read_ms: TimeMs,
 }
 
 #[derive(Clone, Debug)]
@@ -24,10 +26,12 @@ pub struct EdgeWatermark {
     /// The lowest one over all shards.
     pub watermark_ms: TimeMs,
     pub is_awaited: bool,
+    pub feed: Arc<Feed>,
 }
 
 impl SpanSeries {
     pub async fn freshness(&self) -> Result<Freshness, SourceError> {
+        let read_ms = self.clock.now_ms();
         let nothing =
             Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 0 };
         let shards =
@@ -45,8 +49,13 @@ impl SpanSeries {
             name: (self.options.edge_name)(edge),
             watermark_ms,
             is_awaited: !not_awaited.contains(&edge),
+            feed: (self.options.feed)(edge),
         });
-        Ok(Freshness { edges: edges.collect(), has_all_shards: shards.warnings.is_empty() })
+        Ok(Freshness {
+            edges: edges.collect(),
+            has_all_shards: shards.warnings.is_empty(),
+            read_ms,
+        })
     }
 
     /// Returns a source whose answers do not wait for these edges.

@@ -1,14 +1,27 @@
-//! Computes up to which time an answer is complete, and which edges are lagging.
+//! Computes up to which time an answer is complete, and which edges it lacks.
+//!
+//! | the edge's watermark is behind the clock by | an answer that it may feed | any other answer |
+//! |---|---|---|
+//! | up to 15 s | waits for it | waits for it |
+//! | up to a minute | waits for it | ignores it |
+//! | more | has a warning | ignores it |
+//!
+//! All answers wait for an edge that is on time, since its feed may not yet list a new service.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_proto::{EdgeId, ProducerId};
+use tributary_proto::EdgeId;
 use tributary_store::Completeness;
 
 use super::Options;
-use crate::source::{MAX_HOLD_MS, TimeMs};
+use super::fed_series::FedSeries;
+use crate::source::{MAX_HOLD_MS, Selection, TimeMs};
 
-#[derive(Debug, Default)]
+/// With the default window and grace period, a watermark is up to 12 s behind the clock.
+const ON_TIME_MS: TimeMs = 15_000;
+
+#[derive(Debug)]
 pub(super) struct Lag {
     /// The time up to which the answer is complete. `None` if a shard has no watermark yet.
     pub(super) complete_to: Option<TimeMs>,
@@ -20,28 +33,40 @@ pub(super) struct Lag {
 pub(super) struct AwaitedData {
     /// The latest time in the answer.
     pub(super) requested_to: TimeMs,
+    /// The core that runs the query decides whether it waits for an earlier watermark.
+    pub(super) overdue_before: TimeMs,
     pub(super) not_awaited: BTreeSet<EdgeId>,
 }
 
 impl AwaitedData {
     /// Every watermark is relevant to this.
-    pub(super) const ALL: Self =
-        AwaitedData { requested_to: TimeMs::MAX, not_awaited: BTreeSet::new() };
+    pub(super) const ALL: Self = AwaitedData {
+        requested_to: TimeMs::MAX,
+        overdue_before: TimeMs::MIN,
+        not_awaited: BTreeSet::new(),
+    };
 
-    /// Returns the time up to which a shard has this data, with only the watermarks that lag. So
-    /// what a core sends about a shard does not grow with the number of edges.
+    pub(super) fn new(end: TimeMs, now_ms: TimeMs, not_awaited: BTreeSet<EdgeId>) -> Self {
+        let overdue_before = end.min(now_ms - ON_TIME_MS);
+        AwaitedData { requested_to: end.min(now_ms), overdue_before, not_awaited }
+    }
+
+    /// Returns the time up to which a shard has the data of the edges that are on time, with only
+    /// the watermarks that lag. So what a core sends about a shard does not grow with the number of
+    /// edges.
     pub(super) fn relevant(&self, shard: &Completeness) -> Completeness {
-        let complete_to_ms = shard.for_awaited_edges(|edge| self.includes(edge));
-        let live = shard.live.iter().filter(|watermark| self.is_behind(watermark));
-        Completeness { complete_to_ms, live: live.copied().collect() }
-    }
-
-    fn includes(&self, edge: EdgeId) -> bool {
-        !self.not_awaited.contains(&edge)
-    }
-
-    fn is_behind(&self, (producer, watermark): &(ProducerId, TimeMs)) -> bool {
-        *watermark < self.requested_to.saturating_sub(MAX_HOLD_MS) && self.includes(producer.edge)
+        let before = |time: TimeMs| {
+            shard.live.iter().filter(move |(producer, watermark)| {
+                *watermark < time && !self.not_awaited.contains(&producer.edge)
+            })
+        };
+        let overdue =
+            BTreeSet::from_iter(before(self.overdue_before).map(|(producer, _)| producer.edge));
+        let is_awaited = |edge| !self.not_awaited.contains(&edge) && !overdue.contains(&edge);
+        // Release 0.1.0 sends no `overdue_before`, and expects the watermarks of its warnings.
+        let lagging_before = self.overdue_before.max(self.requested_to.saturating_sub(MAX_HOLD_MS));
+        let live = before(lagging_before).copied().collect();
+        Completeness { complete_to_ms: shard.for_awaited_edges(is_awaited), live }
     }
 }
 
@@ -49,25 +74,38 @@ impl Lag {
     /// `shards` have only what is [relevant](AwaitedData::relevant).
     pub(super) fn of(
         shards: impl Iterator<Item = Completeness>,
-        requested_to: TimeMs,
-        Options { edge_name, .. }: &Options,
+        selection: &Selection,
+        now_ms: TimeMs,
+        options: &Options,
     ) -> Self {
-        let mut lag = Lag { complete_to: Some(TimeMs::MAX), ..Lag::default() };
-        let mut behind = BTreeMap::<ProducerId, TimeMs>::new();
+        let mut complete_to = Some(TimeMs::MAX);
+        let mut overdue = BTreeMap::<EdgeId, TimeMs>::new();
         for completeness in shards {
-            lag.complete_to = match (lag.complete_to, completeness.complete_to_ms) {
-                (Some(mine), Some(theirs)) => Some(mine.min(theirs)),
-                _ => None,
-            };
+            // `None` is less than any time.
+            complete_to = complete_to.min(completeness.complete_to_ms);
             for (producer, watermark) in completeness.live.iter() {
-                let slowest = behind.entry(*producer).or_insert(*watermark);
+                let slowest = overdue.entry(producer.edge).or_insert(*watermark);
                 *slowest = (*slowest).min(*watermark);
             }
         }
-        let warning =
-            |(producer, to): (ProducerId, _)| warning(&edge_name(producer.edge), to, requested_to);
-        lag.warnings = behind.into_iter().map(warning).collect();
-        lag
+        let mut warnings = Vec::new();
+        let Selection { tenant, matchers, end, .. } = selection;
+        let recorded_from = LazyCell::new(|| (options.recorded_from)(tenant, matchers));
+        for (edge, watermark) in overdue {
+            let feed = (options.feed)(edge);
+            let feeds = |matchers: &Vec<_>| {
+                !FedSeries::select(&feed, tenant, matchers, &options.naming).is_empty()
+            };
+            if watermark < now_ms - MAX_HOLD_MS {
+                let selectors = recorded_from.as_deref().unwrap_or(std::slice::from_ref(matchers));
+                if selectors.iter().any(feeds) {
+                    warnings.push(warning(&(options.edge_name)(edge), watermark, now_ms.min(*end)));
+                }
+            } else if feeds(matchers) {
+                complete_to = complete_to.min(Some(watermark));
+            }
+        }
+        Lag { complete_to, warnings }
     }
 }
 
@@ -83,17 +121,66 @@ fn warning(edge: &str, watermark: TimeMs, requested_to: TimeMs) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::BootId;
+    use std::sync::Arc;
+
+    use tributary_model::{Feed, SeriesKind, Tenant};
+    use tributary_proto::{BootId, ProducerId};
 
     use super::*;
+    use crate::parse_selector;
+
+    const NOW_MS: TimeMs = 1_000_000;
+    const CALLS: &str = "llm_traces_span_metrics_calls_total";
+
+    fn producer(edge: u8) -> ProducerId {
+        ProducerId { edge: EdgeId([edge; 16]), boot: BootId([0; 8]) }
+    }
+
+    /// By how many seconds an answer for the present is moved back, and whether it has a warning,
+    /// if one edge is 5 s behind, and the edge of the region `far` as much as given.
+    fn lag_of(tenant: &str, selector: &str, behind_s: i64) -> (i64, bool) {
+        let mut feed = Feed::default();
+        let shop = Tenant::new("shop").unwrap();
+        feed.add(&shop, SeriesKind::Spans, &[("region", "far"), (Feed::SERVICE, "pay")]);
+        feed.add(&shop, SeriesKind::Samples, &[("__name__", "up"), ("job", "node")]);
+        let feed = Arc::new(feed);
+        let options = Options { feed: Arc::new(move |_| feed.clone()), ..Options::default() };
+        let live = [(producer(1), NOW_MS - 5000), (producer(2), NOW_MS - 1000 * behind_s)];
+        let shard = Completeness { complete_to_ms: Some(live[1].1), live: live.into() };
+        let tenant = Tenant::new(tenant).unwrap();
+        let matchers = parse_selector(selector).unwrap();
+        let selection = Selection { tenant, matchers, start: 0, end: NOW_MS };
+        let relevant = AwaitedData::new(NOW_MS, NOW_MS, BTreeSet::new()).relevant(&shard);
+        let lag = Lag::of([relevant].into_iter(), &selection, NOW_MS, &options);
+        ((NOW_MS - lag.complete_to.unwrap()) / 1000, !lag.warnings.is_empty())
+    }
 
     #[test]
-    fn only_the_watermarks_of_awaited_edges_that_lag_are_relevant() {
-        let producer = |edge| ProducerId { edge: EdgeId([edge; 16]), boot: BootId([0; 8]) };
+    fn late_edge_delays_and_warns_only_the_answers_that_it_feeds() {
+        let fed = [(10, false), (40, false), (5, true)];
+        let other = [(10, false), (5, false), (5, false)];
+        for (tenant, selector, expected) in [
+            ("shop", CALLS.to_owned(), fed),
+            ("shop", format!("{CALLS}{{region=~'f.*', span_name='any'}}"), fed),
+            ("shop", "up{region='any'}".into(), fed),
+            ("bank", CALLS.into(), other),
+            ("shop", format!("{CALLS}{{region='near'}}"), other),
+            ("shop", format!("{CALLS}{{service_name!='pay'}}"), other),
+            ("shop", "up{job='api'}".into(), other),
+            ("shop", "down".into(), other),
+        ] {
+            let found = [10, 40, 70].map(|behind_s| lag_of(tenant, &selector, behind_s));
+            assert_eq!(found, expected, "{tenant} {selector}");
+        }
+    }
+
+    #[test]
+    fn core_of_the_first_release_gets_the_watermarks_that_it_expects() {
         let live = [(producer(1), 10), (producer(2), 20), (producer(3), 30)];
         let shard = Completeness { complete_to_ms: Some(10), live: live.into() };
         for (requested_to, lagging) in [(30, &[][..]), (30 + MAX_HOLD_MS, &live[1..2])] {
-            let awaited = AwaitedData { requested_to, not_awaited: [producer(1).edge].into() };
+            let not_awaited = [producer(1).edge].into();
+            let awaited = AwaitedData { requested_to, not_awaited, ..AwaitedData::ALL };
             let expected = Completeness { complete_to_ms: Some(20), live: lagging.into() };
             assert_eq!(awaited.relevant(&shard), expected);
         }

@@ -28,7 +28,7 @@ static IS_LISTED_PART: LazyLock<Matcher> = LazyLock::new(|| {
 #[derive(Debug, PartialEq)]
 pub(super) struct PartOfListing {
     pub(super) listing: Listing,
-    /// Whether any of it comes from deltas, for which lagging edges matter.
+    /// Whether any of it comes from deltas. Only a core of release 0.1.0 needs to know.
     pub(super) has_span_metrics: bool,
 }
 
@@ -37,16 +37,15 @@ impl SpanSeries {
     pub(super) async fn list(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
         let LabelsRequest { selection, subject, limit } = request;
         let shards = self.open_shards(selection).await?;
-        let lag = shards.lag(&self.options);
         let lists_bounds = match subject {
             ListingSubject::Names => false,
             ListingSubject::Values(label) => label == LE,
             ListingSubject::Series => true,
         };
         let reading = if lists_bounds || selection.matchers.iter().any(|one| one.name() == LE) {
-            self.reading(&shards, &selection.tenant, lag.complete_to)
+            self.reading(&shards, &selection.tenant, shards.complete_to)
         } else {
-            self.reading_without_bounds(lag.complete_to)
+            self.reading_without_bounds(shards.complete_to)
         };
         let read = ReadRequest { selection: selection.clone(), reading };
         let (mut all, others) = try_join(
@@ -55,14 +54,9 @@ impl SpanSeries {
         )
         .await?;
         for other in others {
-            all.has_span_metrics |= other.has_span_metrics;
             all.listing.merge(other.listing);
         }
-        let mut warnings = shards.warnings.clone();
-        if all.has_span_metrics {
-            warnings.extend(lag.warnings);
-        }
-        Ok(ListedLabels { listing: all.listing, warnings })
+        Ok(ListedLabels { listing: all.listing, warnings: shards.warnings })
     }
 }
 

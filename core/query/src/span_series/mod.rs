@@ -20,9 +20,9 @@
 //! Old windows are merged into wider ones of a minute or an hour. Samples are then as far apart,
 //! and an info says so.
 //!
-//! All series of an answer are complete up to the same time: the lowest watermark of all live
-//! producers, over all shards. A warning names each edge that lags by more than the engine can
-//! compensate for.
+//! All series of an answer are complete up to the same time: the lowest watermark of the live
+//! producers, over all shards. `lag` says which edges do not count, and which of them a warning
+//! names.
 
 mod active_ranges;
 mod beside_stored;
@@ -33,6 +33,7 @@ mod day_counts;
 mod delta_histograms;
 mod episodes;
 mod exemplars;
+mod fed_series;
 mod freshness;
 mod grid;
 mod lag;
@@ -60,12 +61,13 @@ use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tracing::{Instrument, debug_span};
 use tributary_disk::{DiskError, ErrorKind};
-use tributary_model::{Labels, Naming, Tenant};
+use tributary_model::{Feed, Labels, Naming, Tenant};
 use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
 pub use self::episodes::{ENVIRONMENTS, Episode, EpisodeSources, VERSION};
+pub use self::fed_series::FedSeries;
 pub use self::freshness::{EdgeWatermark, Freshness};
 use self::listing::has_stored_metric;
 #[cfg(feature = "fuzzing")]
@@ -109,6 +111,10 @@ pub struct Options {
     pub needs_all_shards: bool,
     /// How warnings call an edge.
     pub edge_name: EdgeName,
+    /// What an edge may have sent lately.
+    pub feed: EdgeFeed,
+    /// The selectors from which rules compute the series of a selector, if they write them.
+    pub recorded_from: RecordedFrom,
     /// The warnings about data that the cluster has lost between two times.
     pub losses: LossWarnings,
     /// Wraps these tasks, for example to count their memory.
@@ -130,6 +136,8 @@ impl Default for Options {
             not_awaited: Arc::new(BTreeSet::new),
             needs_all_shards: false,
             edge_name: Arc::new(|edge| edge.to_string()),
+            feed: Arc::new(|_| Feed::unreported("").into()),
+            recorded_from: Arc::new(|_, _| None),
             losses: Arc::new(|_, _| Vec::new()),
             wrap_task: Arc::new(|task| task),
         }
@@ -139,6 +147,8 @@ impl Default for Options {
 pub type ConfiguredBounds = Arc<dyn Fn(&Tenant) -> Option<Vec<u64>> + Send + Sync>;
 pub type NotAwaited = Arc<dyn Fn() -> BTreeSet<EdgeId> + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
+pub type EdgeFeed = Arc<dyn Fn(EdgeId) -> Arc<Feed> + Send + Sync>;
+pub type RecordedFrom = Arc<dyn Fn(&Tenant, &[Matcher]) -> Option<Vec<Vec<Matcher>>> + Send + Sync>;
 pub type LossWarnings = Arc<dyn Fn(i64, i64) -> Vec<String> + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
@@ -146,7 +156,7 @@ pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()>
 pub struct SpanSeries {
     store: StoreHandle,
     options: Options,
-    /// Used only for warnings about lagging edges.
+    /// Used only to tell which edges are lagging.
     clock: Arc<dyn Clock>,
     /// `None` if this node has all shards.
     others: Option<Arc<dyn OtherNodes>>,
@@ -159,7 +169,7 @@ pub struct SpanSeries {
 #[derive(Debug, PartialEq)]
 struct PartOfSeries {
     series: Vec<Series>,
-    /// Whether any of them are span metrics.
+    /// Whether any of them are span metrics. Only a core of release 0.1.0 needs to know.
     has_span_metrics: bool,
 }
 
@@ -188,10 +198,9 @@ impl SpanSeries {
             NeedsLabelSets::Samples.report();
         }
         let shards = self.open_shards(selection).await?;
-        let lag = shards.lag(&self.options);
         let request = ReadRequest {
             selection: selection.clone(),
-            reading: self.reading(&shards, &selection.tenant, lag.complete_to),
+            reading: self.reading(&shards, &selection.tenant, shards.complete_to),
         };
         let (own, others) = try_join(
             self.read_views(&shards.views, &request),
@@ -199,11 +208,7 @@ impl SpanSeries {
         )
         .await?;
         let mut answer = SeriesSet::default();
-        let mut has_span_metrics = false;
-        for part in others.into_iter().chain([own]) {
-            has_span_metrics |= part.has_span_metrics;
-            answer.series.extend(part.series);
-        }
+        answer.series.extend(others.into_iter().chain([own]).flat_map(|part| part.series));
         answer.series.extend(self.read_episodes(selection).await?);
         answer.warnings = shards.warnings.clone();
         let of_spans = answer.series.iter().filter(|series| series.complete_to.is_some());
@@ -212,9 +217,6 @@ impl SpanSeries {
         let first = of_spans.filter_map(|series| series.times.iter().find(is_in_range)).min();
         if let Some(first) = first {
             answer.infos = resolution::infos(shards.cutoffs(selection), *first, selection.end);
-        }
-        if has_span_metrics {
-            answer.warnings.extend(lag.warnings);
         }
         Ok(answer)
     }

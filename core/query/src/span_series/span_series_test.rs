@@ -275,7 +275,7 @@ async fn new_counter_starts_at_zero_and_continues_to_the_watermark() {
     assert_eq!(answer.series.len(), 1);
     assert_eq!(points(&answer.series[0]), [(0, 0.0), (10_000, 2.0), (20_000, 2.0), (30_000, 2.0)]);
     assert_eq!(answer.series[0].complete_to, Some(T + 30_000));
-    assert_eq!(answer.warnings, Vec::<String>::new());
+    assert_eq!(answer.warnings.len(), 1, "the range goes beyond the watermark of a late edge");
 }
 
 #[tokio::test]
@@ -404,13 +404,13 @@ async fn labels_of(source: &SpanSeries, selection: &Selection) -> Vec<Labels> {
 }
 
 #[tokio::test]
-async fn slowest_producer_limits_completeness_and_is_named_in_a_warning() {
+async fn late_edge_does_not_limit_completeness_and_is_named_in_a_warning() {
     let mut world = World::new().await;
     world.ship(2, DeltaSet::default(), T - 300_000).await;
     let spans = World::spans("default", "a", &Layout::default(), &[(T + 10_000, 1)]);
     world.ship(1, spans, T + 10_000).await;
     let answer = world.select("default", CALLS, T, T + 20_000).await;
-    assert_eq!(answer.series[0].complete_to, Some(T - 300_000));
+    assert_eq!(answer.series[0].complete_to, Some(T + 10_000));
     assert_eq!(answer.warnings.len(), 1);
     assert!(answer.warnings[0].starts_with(&format!("edge {} is 320 s behind", EdgeId([2; 16]))));
 }
@@ -530,7 +530,7 @@ async fn exemplars_belong_to_calls_and_to_their_bucket() {
     let source = SpanSeries::new(
         world.store.clone(),
         Options::default(),
-        Arc::new(ManualClock::at_ms(1 << 40)),
+        Arc::new(ManualClock::at_ms(T + 60_000)),
     );
     let ask = async |name, (start, end)| {
         let matchers = vec![Matcher::new("__name__", MatchOp::Equal, name).expect("valid")];

@@ -1,10 +1,17 @@
-//! An order to compute the past of recording rules.
+//! An order to compute the past of rules, and the outages of edges that lead to one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::catalogue::ScheduledGroup;
+use tributary_model::Tenant;
+use tributary_proto::EdgeId;
+
+use super::document::{Key, Kind};
+use super::scheduled_group::ScheduledGroup;
 use crate::definition::Rule;
 use crate::evaluation::Gap;
+
+/// Edges, each with the time from which on rules were evaluated without its data.
+pub type Outages = BTreeMap<EdgeId, i64>;
 
 /// The names that a rule must have. An empty one stands for any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +33,9 @@ pub struct Backfill {
     pub is_finished: bool,
     /// Why rules were left out.
     pub errors: Vec<String>,
+    /// If there are any, the backfill **heals** their outages. It then evaluates the recording and
+    /// the alerting rules that these edges feed, and goes on beyond `to_ms` to the present.
+    pub outages: Outages,
     /// The rules that are done, by [`ScheduledGroup::id_of`].
     pub(crate) done: BTreeSet<u64>,
     /// The rule that is being filled in, and its next timestamp.
@@ -35,7 +45,7 @@ pub struct Backfill {
 impl RuleFilter {
     /// The recording rules of a rule group that pass.
     pub(crate) fn rules<'a>(
-        &'a self,
+        &self,
         scheduled: &'a ScheduledGroup,
     ) -> impl Iterator<Item = &'a Rule> {
         let passes = |wanted: &str, name: &str| wanted.is_empty() || wanted == name;
@@ -48,6 +58,18 @@ impl RuleFilter {
 }
 
 impl Backfill {
+    pub(crate) fn heals(&self) -> bool {
+        !self.outages.is_empty()
+    }
+
+    pub(crate) fn key(&self, tenant: &Tenant) -> Key {
+        if self.heals() {
+            return Kind::Healing.key(tenant, "");
+        }
+        let RuleFilter { file, group, rule } = &self.filter;
+        Kind::Backfill.key(tenant, &format!("{:015} {file:?} {group:?} {rule:?}", self.ordered_ms))
+    }
+
     /// Whether this has replaced all values of a rule group's gap.
     pub(crate) fn has_filled(&self, scheduled: &ScheduledGroup, gap: &Gap) -> bool {
         let mut recording = scheduled.group.rules.iter().filter(|rule| rule.alerting.is_none());

@@ -7,13 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_model::{METRIC_NAME, Naming, Tenant};
 use tributary_query::span_series::selects_span_metrics;
+use tributary_runtime::off_runtime;
 use tributary_store::{MatchOp, Matcher};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::SLO_FILE;
 use super::document::{Key, Kind};
+use super::lineages::Lineages;
+use super::scheduled_group::ScheduledGroup;
 use crate::definition::{Rule, RuleGroup};
 
 /// The names of the files that Tributary brings itself begin with this.
@@ -36,28 +39,12 @@ pub(crate) struct Catalogue {
     /// The rule groups, in the order of their files.
     pub(crate) groups: Vec<Arc<ScheduledGroup>>,
     by_key: BTreeMap<Key, usize>,
-}
-
-pub struct ScheduledGroup {
-    pub tenant: Tenant,
-    pub file: String,
-    pub group: Arc<RuleGroup>,
-    pub(crate) key: Key,
-    /// For each rule, whether it reads span metrics, or what other rules have made of them.
-    pub(crate) reads_spans: Vec<bool>,
-    /// The rule groups for which this one waits.
-    pub(crate) inputs: Vec<Key>,
+    /// Those of the tenants for which they were needed, since an edge was late.
+    lineages: Mutex<BTreeMap<Tenant, Arc<Lineages>>>,
 }
 
 /// A rule, as the index of its rule group and its index in that.
 type Place = (usize, usize);
-
-impl ScheduledGroup {
-    /// Identifies a rule among those of all rule groups.
-    pub(crate) fn id_of(&self, rule: &Rule) -> u64 {
-        xxh3_64_with_seed(self.key.as_bytes(), rule.id)
-    }
-}
 
 impl Catalogue {
     pub(crate) fn new(files: Vec<Arc<CatalogueFile>>, naming: &Naming) -> Self {
@@ -83,7 +70,20 @@ impl Catalogue {
         }
         let by_key =
             groups.iter().enumerate().map(|(index, group)| (group.key.clone(), index)).collect();
-        Catalogue { files, groups: groups.into_iter().map(Arc::new).collect(), by_key }
+        let groups = groups.into_iter().map(Arc::new).collect();
+        Catalogue { files, groups, by_key, lineages: Mutex::default() }
+    }
+
+    pub(crate) fn lineages(&self, tenant: &Tenant) -> Arc<Lineages> {
+        if let Some(known) = self.lineages.lock().get(tenant) {
+            return known.clone();
+        }
+        let new = Arc::new(off_runtime(|| Lineages::new(tenant, &self.in_order_of_inputs(tenant))));
+        // A query can name any tenant.
+        if self.tenants().any(|known| known == tenant) {
+            self.lineages.lock().insert(tenant.clone(), new.clone());
+        }
+        new
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&Arc<ScheduledGroup>> {

@@ -30,11 +30,13 @@ pub(crate) enum DocumentError {
     Decoding(#[from] prost::DecodeError),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     File,
     Group,
     Backfill,
+    /// A tenant's latest backfill for late edges. It has no name.
+    Healing,
     /// The position of a target of remote write.
     Target,
     Incident,
@@ -72,6 +74,7 @@ impl Kind {
             Kind::File => "file/",
             Kind::Group => "group/",
             Kind::Backfill => "backfill/",
+            Kind::Healing => "healing/",
             Kind::Target => "target/",
             Kind::Incident => "incident/",
             Kind::Examination => "examination/",

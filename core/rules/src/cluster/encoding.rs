@@ -5,7 +5,7 @@
 use tributary_incidents::{Progress, Record};
 use tributary_model::Labels;
 
-use super::backfill::{Backfill, RuleFilter};
+use super::backfill::{Backfill, Outages, RuleFilter};
 use super::document::Document;
 use super::remote_write_target::TargetPosition;
 use crate::evaluation::{Alert, AlertPhase, Gap, GroupState, RuleState};
@@ -105,6 +105,7 @@ impl Document for Backfill {
             position: self
                 .position
                 .map(|(rule, next_ms)| proto::BackfillPosition { rule, next_ms }),
+            outages: self.heals().then(|| self.outages.to_message()),
         }
     }
 
@@ -120,7 +121,22 @@ impl Document for Backfill {
             errors: message.errors,
             done: message.done.into_iter().collect(),
             position: message.position.map(|position| (position.rule, position.next_ms)),
+            outages: message.outages.map(Outages::from_message).unwrap_or_default(),
         }
+    }
+}
+
+impl Document for Outages {
+    type Message = proto::Outages;
+
+    fn to_message(&self) -> Self::Message {
+        let outages = self.iter().map(|(edge, from_ms)| (edge.to_string(), *from_ms));
+        proto::Outages { from_ms_by_edge: outages.collect() }
+    }
+
+    fn from_message(message: Self::Message) -> Self {
+        let outages = message.from_ms_by_edge.into_iter();
+        outages.filter_map(|(edge, from_ms)| Some((edge.parse().ok()?, from_ms))).collect()
     }
 }
 

@@ -80,7 +80,15 @@ fn backfill_keeps_its_bytes() {
         errors: vec!["error".into()],
         done: [5, 6].into(),
         position: Some((7, 8)),
+        outages: Outages::new(),
     };
+    let outages = Outages::from([(tributary_proto::EdgeId([1; 16]), 2)]);
+    check(
+        Backfill { outages, ..Backfill::default() },
+        expect![[r#"
+        0a0052260a240a203031303130313031303130313031303130313031303130313031303130313031
+        1002"#]],
+    );
     check(
         backfill,
         expect![[r#"

@@ -3,7 +3,7 @@
 use super::Rules;
 
 /// Rules that are overdue by more milliseconds than this are not evaluated for the present. They
-/// wait for about a minute while an edge is late.
+/// wait for up to a minute while a shard cannot be read.
 const MAX_LAG_MS: i64 = 120_000;
 
 /// The evaluator's latest report. It is empty on the other cores.

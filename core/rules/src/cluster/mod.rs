@@ -8,7 +8,9 @@ pub(crate) mod document;
 mod encoding;
 pub(crate) mod health;
 pub(crate) mod incidents;
+pub(crate) mod lineages;
 pub(crate) mod remote_write_target;
+pub(crate) mod scheduled_group;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,15 +21,17 @@ use tracing::error;
 use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
 use tributary_model::{Naming, Tenant};
 use tributary_query::report::SlowQueries;
+use tributary_query::span_series::RecordedFrom;
 use tributary_raft::{ChangeError, Cluster};
 use tributary_runtime::{Clock, off_runtime};
 
 use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, RuleFilter};
-use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
+use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile};
 use self::document::{DocumentError, Kind, pack, unpack};
 use self::encoding::proto::StoredFile;
 use self::remote_write_target::RemoteWriteTarget;
+use self::scheduled_group::ScheduledGroup;
 use crate::definition::{InvalidFile, RuleGroup, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
 use crate::slo::{self, InvalidObjectives, Objectives, Thresholds};
@@ -148,6 +152,15 @@ impl Rules {
     /// The slow queries of this core, to which the evaluator adds its own.
     pub fn slow_queries(&self) -> &SlowQueries {
         &self.options.slow_queries
+    }
+
+    /// Tells queries from which selectors the rules compute a series.
+    pub fn recorded_from(self: &Arc<Self>) -> RecordedFrom {
+        let rules = self.clone();
+        Arc::new(move |tenant, selector| {
+            let lineage = rules.catalogue().lineages(tenant).of_selector(selector)?;
+            Some(lineage.sources.into_iter().map(|source| source.matchers).collect())
+        })
     }
 
     /// Adds or replaces rule files: all of them, or none.
@@ -292,8 +305,23 @@ impl Rules {
     /// The backfills that wait, run or have finished lately, the oldest first.
     pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
         let book = self.cluster.rule_states();
-        let own = Kind::Backfill.all(&book.states).filter(|(of, ..)| of == tenant);
-        own.filter_map(|(.., backfill)| unpack(backfill).ok()).collect()
+        let own = [Kind::Backfill, Kind::Healing].map(|kind| kind.for_tenant(&book.states, tenant));
+        let own = own.into_iter().flatten().filter_map(|backfill| unpack(backfill).ok());
+        let mut own = Vec::<Backfill>::from_iter(own);
+        own.sort_by_key(|backfill| backfill.ordered_ms);
+        own
+    }
+
+    /// The backfill that is healing outages for a tenant. It has no outages if there is none.
+    pub(crate) fn healing(&self, tenant: &Tenant) -> Backfill {
+        let saved = self.cluster.rule_states().states.get(&Kind::Healing.key(tenant, "")).cloned();
+        let order = saved.and_then(|saved| unpack::<Backfill>(&saved).ok());
+        order.filter(|order| !order.is_finished).unwrap_or_default()
+    }
+
+    /// The names of the edges whose outages a backfill heals.
+    pub fn late_edges_of(&self, backfill: &Backfill) -> Vec<String> {
+        backfill.outages.keys().map(|edge| self.cluster.metadata().edge_name(*edge)).collect()
     }
 
     /// Orders a backfill, and returns it.
@@ -327,7 +355,7 @@ impl Rules {
         let details = format!("from {from} to {to}: file {file:?}, group {group:?}, rule {rule:?}");
         let event = AuditEvent::new("rules.backfill", details).with_tenant(tenant);
         let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
-        let states = [(backfill_key(tenant, &backfill), Some(pack(&backfill)))].into();
+        let states = [(backfill.key(tenant), Some(pack(&backfill)))].into();
         let order = RuleChange::PutStates { evaluator: None, states };
         self.cluster.audited(event, self.cluster.change_rule_states(&order)).await??;
         Ok(backfill)
@@ -404,16 +432,6 @@ impl Rules {
     async fn put_files(&self, files: DocumentChanges) -> Result<(), RulesError> {
         Ok(self.cluster.change(MetadataCommand::PutRuleFiles { files }).await?)
     }
-}
-
-pub(crate) fn backfill_key(
-    tenant: &Tenant,
-    Backfill { ordered_ms, filter, .. }: &Backfill,
-) -> document::Key {
-    Kind::Backfill.key(
-        tenant,
-        &format!("{ordered_ms:015} {:?} {:?} {:?}", filter.file, filter.group, filter.rule),
-    )
 }
 
 /// Thresholds that cannot be read are derived again.

@@ -17,6 +17,7 @@ use crate::template::Template;
 pub(crate) const ALERTS: &str = "ALERTS";
 pub(crate) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
 pub(crate) const ALERT_NAME: &str = "alertname";
+pub(crate) const ALERT_STATE: &str = "alertstate";
 
 /// Rules that are evaluated in order, at each multiple of an interval.
 pub struct RuleGroup {
@@ -88,12 +89,20 @@ impl Rule {
 
     /// Whether the rule may write a series.
     pub(crate) fn may_write(&self, series: &Labels) -> bool {
-        let has = |name: &str, value: &str| series.get(name).unwrap_or_default() == value;
-        self.metrics().iter().any(|metric| has(METRIC_NAME, metric))
-            && match self.alerting {
-                Some(_) => has(ALERT_NAME, &self.name),
-                None => self.labels.iter().all(|(name, value)| has(name, value)),
-            }
+        let has = |(name, value): (&str, &str)| series.get(name).unwrap_or_default() == value;
+        self.metrics().iter().any(|metric| has((METRIC_NAME, metric)))
+            && self.fixed_labels().all(has)
+    }
+
+    /// The labels that all series of the rule have besides their name.
+    pub(crate) fn fixed_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        let alert_name = self.alerting.as_ref().map(|_| (ALERT_NAME, &*self.name));
+        let is_fixed = move |(name, value): &(&str, &str)| {
+            alert_name.is_none()
+                || !(value.contains("{{") || [ALERT_NAME, ALERT_STATE].contains(name))
+        };
+        let labels = self.labels.iter().map(|(name, value)| (&**name, &**value));
+        labels.filter(is_fixed).chain(alert_name)
     }
 
     /// The labels under which a recording rule writes a series of its result.

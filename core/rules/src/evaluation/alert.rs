@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Labels, METRIC_NAME};
 
-use crate::definition::{ALERTS, ALERTS_FOR_STATE, Alerting};
+use crate::definition::{ALERT_STATE, ALERTS, ALERTS_FOR_STATE, Alerting};
 use crate::template::scientific;
 
 /// How long a resolved alert is still sent, in case an Alertmanager was unreachable.
 const RESOLVED_KEPT_MS: i64 = 15 * 60_000;
 /// The annotation that names the edges whose data was missing.
-const LATE_EDGES: &str = "late_edges";
+pub(super) const LATE_EDGES: &str = "late_edges";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Alert {
@@ -55,6 +55,19 @@ impl Alert {
         }
     }
 
+    /// Returns the alert that had this sample of `ALERTS_FOR_STATE` at `now_ms`.
+    pub(crate) fn from_sample(
+        mut labels: Labels,
+        value: f64,
+        rule: &Alerting,
+        now_ms: i64,
+    ) -> Self {
+        labels.remove(METRIC_NAME);
+        let mut alert = Alert::new(labels, Labels::default(), f64::NAN, (value * 1000.0) as i64);
+        alert.advance_with_result(rule, now_ms);
+        alert
+    }
+
     /// The value as Prometheus's API writes it.
     pub fn value_text(&self) -> String {
         scientific(f64::from_bits(self.value_bits))
@@ -74,12 +87,12 @@ impl Alert {
     }
 
     /// Returns the alert's samples of `ALERTS` and `ALERTS_FOR_STATE`.
-    pub(super) fn samples(&self) -> Vec<(Labels, f64)> {
+    pub(crate) fn samples(&self) -> Vec<(Labels, f64)> {
         let Some(state) = self.state() else { return Vec::new() };
         let mut alerts = self.labels.clone();
         let mut for_state = self.labels.clone();
         alerts.set(METRIC_NAME, ALERTS);
-        alerts.set("alertstate", state);
+        alerts.set(ALERT_STATE, state);
         for_state.set(METRIC_NAME, ALERTS_FOR_STATE);
         vec![(alerts, 1.0), (for_state, self.active_ms.div_euclid(1000) as f64)]
     }
@@ -132,18 +145,18 @@ impl Alert {
     }
 }
 
-/// Brings the alerts of a rule to the next timestamp, at which the rule has `found` these. With
-/// `is_held`, the others stay as they are.
+/// Brings the alerts of a rule to the next timestamp, at which the rule has `found` these. Of the
+/// others, those that are held stay as they are.
 pub(super) fn advance(
     alerts: &mut Vec<Alert>,
     mut found: BTreeMap<Labels, Alert>,
     rule: &Alerting,
     now_ms: i64,
-    is_held: bool,
+    is_held: impl Fn(&Alert) -> bool,
 ) {
     alerts.retain_mut(|alert| {
         let Some(result) = alert.state().and_then(|_| found.remove(&alert.labels)) else {
-            return alert.advance_without_result(rule, now_ms, is_held);
+            return alert.advance_without_result(rule, now_ms, is_held(alert));
         };
         let late_edges = alert.annotations.remove(LATE_EDGES).unwrap_or_default();
         alert.annotations = result.annotations;
@@ -169,12 +182,13 @@ pub(super) fn advance(
 
 /// Sets the annotation with the late edges, or removes it if there are none. Alerts whose
 /// annotation changes are sent again.
-pub(super) fn name_late_edges(alerts: &mut [Alert], edges: &[String]) {
-    let names = edges.join(", ");
-    for alert in alerts {
-        let is_news = alert.state().is_some() || alert.sent_ms.is_none();
-        if is_news && alert.annotations.get(LATE_EDGES).unwrap_or_default() != names {
-            alert.annotations.set(LATE_EDGES, &names);
+pub(super) fn name_late_edges(alerts: &mut [Alert], edges_of: impl Fn(&Labels) -> Vec<String>) {
+    for alert in
+        alerts.iter_mut().filter(|alert| alert.state().is_some() || alert.sent_ms.is_none())
+    {
+        let names = edges_of(&alert.labels).join(", ");
+        if alert.annotations.get(LATE_EDGES).unwrap_or_default() != names {
+            alert.annotations.set(LATE_EDGES, names);
             alert.sent_ms = None;
         }
     }
@@ -192,7 +206,7 @@ mod tests {
         let step = |alerts: &mut Vec<Alert>, now_ms, is_found: bool| {
             let alert = Alert::new(Labels::default(), Labels::default(), 1.0, now_ms);
             let found = is_found.then_some((Labels::default(), alert)).into_iter().collect();
-            advance(alerts, found, rule, now_ms, false);
+            advance(alerts, found, rule, now_ms, |_| false);
             Vec::from_iter(alerts.iter().map(Alert::state))
         };
         let mut alerts = Vec::new();

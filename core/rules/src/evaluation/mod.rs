@@ -1,7 +1,9 @@
 //! Evaluates a rule group at one timestamp, which yields its samples and the changes of its alerts.
 
 mod alert;
+mod correction;
 mod error;
+mod missing;
 mod oversized;
 mod own_memory;
 mod querier;
@@ -15,7 +17,9 @@ use tributary_model::{Labels, Limit, METRIC_NAME, SampleValue};
 use tributary_query::Sample;
 
 pub use self::alert::{Alert, AlertPhase};
+pub(crate) use self::correction::{Correction, PresentAlerts};
 pub(crate) use self::error::EvaluationError;
+pub(crate) use self::missing::{LateEdge, MissingData};
 pub(crate) use self::oversized::Oversized;
 pub(crate) use self::own_memory::OwnMemory;
 pub use self::own_memory::WrapQuery;
@@ -45,16 +49,9 @@ pub(crate) struct Inputs<'a> {
     pub(crate) time_ms: i64,
     pub(crate) querier: &'a Querier,
     pub(crate) external: &'a External,
-    /// The data that each rule lacks, by the rule's index. Rules that are not listed have all their
+    /// The data that each rule lacks, by the rule's id. Rules that are not listed have all their
     /// data.
-    pub(crate) missing: &'a BTreeMap<usize, MissingData>,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct MissingData {
-    pub(crate) late_edges: Vec<String>,
-    /// Whether alerts stay as they are if the rule no longer finds them.
-    pub(crate) holds_alerts: bool,
+    pub(crate) missing: &'a BTreeMap<u64, MissingData>,
 }
 
 impl GroupEvaluation {
@@ -67,13 +64,15 @@ impl GroupEvaluation {
     pub(crate) async fn evaluate(&mut self, inputs: &Inputs<'_>, results: &mut Results) {
         let time_ms = inputs.time_ms;
         let began = Instant::now();
-        for (index, rule) in inputs.group.rules.iter().enumerate() {
+        for rule in &inputs.group.rules {
             let state = self.state.rules.entry(rule.id).or_default();
             let began = Instant::now();
-            let missing = inputs.missing.get(&index).cloned().unwrap_or_default();
-            let samples = inputs.rule(rule, &missing, &mut state.alerts, results).await;
-            alert::name_late_edges(&mut state.alerts, &missing.late_edges);
-            state.late_edges = missing.late_edges;
+            let samples = inputs.rule(rule, &mut state.alerts, results).await;
+            let missing = inputs.missing_of(rule);
+            alert::name_late_edges(&mut state.alerts, |alert| {
+                missing.edge_names(time_ms, Some(alert))
+            });
+            state.late_edges = missing.edge_names(time_ms, None);
             state.seconds = began.elapsed().as_secs_f32();
             state.error = samples.as_ref().err().map(ToString::to_string);
             let Ok(mut samples) = samples else { continue };
@@ -113,7 +112,6 @@ impl Inputs<'_> {
     async fn rule(
         &self,
         rule: &Rule,
-        missing: &MissingData,
         alerts: &mut Vec<Alert>,
         results: &Results,
     ) -> Result<BTreeMap<Labels, SampleValue>, EvaluationError> {
@@ -125,6 +123,20 @@ impl Inputs<'_> {
                 (rule.recorded(sample.labels), value)
             }));
         };
+        self.advance_alerts(rule, alerting, &found, alerts, results).await?;
+        let samples = alerts.iter().flat_map(Alert::samples);
+        Ok(samples.map(|(labels, value)| (labels, value.into())).collect())
+    }
+
+    /// Brings the alerts of a rule to this timestamp, at which its query has `found` these.
+    pub(crate) async fn advance_alerts(
+        &self,
+        rule: &Rule,
+        alerting: &Alerting,
+        found: &[Sample],
+        alerts: &mut Vec<Alert>,
+        results: &Results,
+    ) -> Result<(), EvaluationError> {
         let limit = Some(self.group.limit)
             .filter(|limit| (1..MAX_ALERTS).contains(limit))
             .unwrap_or(MAX_ALERTS);
@@ -132,7 +144,7 @@ impl Inputs<'_> {
         let mut answers = Answers::default();
         let mut current = Vec::new();
         let mut bytes = 0;
-        for sample in &found {
+        for sample in found {
             let alert = self.alert(rule, alerting, sample, &mut answers, results).await;
             let texts = alert.labels.iter().chain(alert.annotations.iter());
             bytes += texts.map(|(name, value)| name.len() + value.len()).sum::<usize>();
@@ -140,12 +152,18 @@ impl Inputs<'_> {
                 .inspect_err(|_| alerts.clear())?;
             current.push((alert.labels.clone(), alert));
         }
-        alert::advance(alerts, by_labels(current)?, alerting, self.now_ms(), missing.holds_alerts);
-        Ok(alerts
-            .iter()
-            .flat_map(Alert::samples)
-            .map(|(labels, value)| (labels, value.into()))
-            .collect())
+        let missing = self.missing_of(rule);
+        let mut current = by_labels(current)?;
+        current.retain(|labels, _| !missing.may_cause(labels, self.time_ms));
+        let margin_ms = self.group.interval_ms + self.group.query_offset_ms;
+        let is_held = |alert: &Alert| missing.holds(alert, self.time_ms, margin_ms);
+        alert::advance(alerts, current, alerting, self.now_ms(), is_held);
+        Ok(())
+    }
+
+    fn missing_of(&self, rule: &Rule) -> &MissingData {
+        const NOTHING: &MissingData = &MissingData { edges: Vec::new(), holds_alerts: false };
+        self.missing.get(&rule.id).unwrap_or(NOTHING)
     }
 
     async fn alert(
@@ -200,7 +218,7 @@ impl Inputs<'_> {
     }
 
     /// The time by which alerts go.
-    fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         self.time_ms + self.group.query_offset_ms
     }
 }

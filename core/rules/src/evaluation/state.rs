@@ -40,6 +40,7 @@ pub struct Gap {
 }
 
 impl Gap {
+    pub(crate) const LACKS_SHARDS: &str = "some shards could not be read";
     pub const TOO_SLOW: &str = "the rule group is too slow for its interval";
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 use tributary_model::Tenant;
@@ -21,9 +21,10 @@ use super::readiness::Absent;
 use super::role::Role;
 use super::time_share::TimeShare;
 use crate::cluster::Rules;
+use crate::cluster::backfill::Outages;
 use crate::cluster::catalogue::Catalogue;
-use crate::cluster::document::Key;
-use crate::evaluation::{OwnMemory, Permits, Querier, Results};
+use crate::cluster::document::{Key, unpack};
+use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results};
 
 /// The queries of rules and the reads of backfills and remote write that run at the same time. The
 /// queries of dashboards have a limit of their own.
@@ -46,6 +47,9 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FRESHNESS_LIFETIME_PER_EDGE: Duration = Duration::from_millis(5);
 const MAX_FRESHNESS_LIFETIME: Duration = Duration::from_secs(2);
 
+/// The key of the outages that no backfill heals yet.
+pub(super) const OUTAGES: &str = "outages";
+
 pub(super) struct Context {
     pub(super) rules: Arc<Rules>,
     pub(super) role: Role,
@@ -54,6 +58,8 @@ pub(super) struct Context {
     pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
     pub(super) source: SpanSeries,
     pub(super) positions: watch::Sender<BTreeMap<Key, Position>>,
+    /// The saved document. The lock is held while it is changed.
+    pub(super) outages: Mutex<Outages>,
     /// When this core became the evaluator.
     pub(super) began_ms: i64,
     /// The number of points that one query may have.
@@ -71,13 +77,17 @@ pub(super) struct Context {
 pub(super) struct Position {
     /// Up to which time it has stored all its results.
     pub(super) until_ms: i64,
-    /// The data that the rule group lacked at its last timestamp.
-    pub(super) absent: Absent,
+    /// The last timestamp whose evaluation has begun.
+    pub(super) begun_ms: i64,
     /// False while it catches up.
     pub(super) is_current: bool,
     /// The results of its latest runs.
     pub(super) recent: Vec<Arc<Results>>,
+    pub(super) corrections: mpsc::Sender<CorrectionRequest>,
 }
+
+/// The id of a rule, the correction of its alerts, and the signal that the result is saved.
+pub(super) type CorrectionRequest = (u64, Correction, oneshot::Sender<()>);
 
 impl Context {
     pub(super) fn new(
@@ -94,7 +104,9 @@ impl Context {
             // The points are an estimate, without the labels and the buffers that come with them.
             limit_bytes: max_samples.saturating_mul(2 * POINT_BYTES).max(MIN_QUERY_BYTES),
         };
+        let outages = rules.cluster.rule_states().states.get(OUTAGES).map(|saved| unpack(saved));
         Context {
+            outages: Mutex::new(outages.and_then(Result::ok).unwrap_or_default()),
             role,
             alertmanagers,
             catalogue: watch::Sender::new(rules.catalogue()),
@@ -183,7 +195,7 @@ impl Context {
         Querier {
             engine: self.engine.clone(),
             tenant: tenant.clone(),
-            stored: Some(self.source.clone().not_awaiting(absent.edge_ids())),
+            stored: Some(self.source.clone().not_awaiting(absent.not_awaited.clone())),
             recent: Vec::new(),
             permits: self.permits.clone(),
             memory: self.memory.clone(),

@@ -4,27 +4,29 @@
 //! stores their samples, saves the state, and notifies. So after an outage only the state at the
 //! end is notified.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug_span, error, warn};
 use tributary_metadata::DocumentChanges;
 use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
 
-use super::context::{Context, POLL_INTERVAL, Position};
+use super::context::{Context, CorrectionRequest, POLL_INTERVAL, Position};
 use super::incidents::link_slo_alerts;
 use super::metrics::GroupMetrics;
 use super::notification::take_due;
+use super::outages;
 use super::pace::Pace;
-use super::readiness::{Absent, PATIENCE_MS};
+use super::readiness::{Absent, PATIENCE_MS, Waiting};
 use super::role::{Deposed, RoleCheck};
+use crate::cluster::SLO_FILE;
 use crate::cluster::backfill::{Backfill, RuleFilter};
-use crate::cluster::catalogue::{BUILT_IN, ScheduledGroup};
+use crate::cluster::catalogue::BUILT_IN;
 use crate::cluster::document::pack;
-use crate::cluster::{SLO_FILE, backfill_key};
+use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Querier, Results};
 
 /// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second
@@ -39,6 +41,11 @@ const RUN_TIMESTAMPS: usize = 20;
 const CATCH_UP_MS: i64 = 3_600_000;
 /// How far back that backfill goes. A longer gap is more likely a jump of the clock than an outage.
 const MAX_BACKFILL_MS: i64 = 31 * DAY_MS;
+/// A task whose first timestamp is overdue by more than this follows a downtime of the cluster, and
+/// not a change of the evaluator.
+const DOWNTIME_MS: i64 = 30_000;
+/// How long shards that cannot be read keep alerts from being resolved.
+const HOLD_MS: i64 = 15 * 60_000;
 /// The size of a rule group's state after compression, in bytes.
 const MAX_STATE_BYTES: usize = 2 << 20;
 /// The time for which stored results are still read from memory. After it, a replica either has
@@ -57,12 +64,17 @@ pub(super) struct GroupTask {
     results: Results,
     /// The samples of earlier runs, with the time at which they were stored.
     recent: Vec<(Instant, Arc<Results>)>,
-    absent: Absent,
+    lacks_shards: bool,
+    /// Whether its last run has reached the present.
+    is_current: bool,
+    corrections: mpsc::Sender<CorrectionRequest>,
     pace: Pace,
     /// Documents that are saved with the next state.
     unsaved: DocumentChanges,
     /// When the task began. A new rule group begins with the timestamp before.
     began_ms: i64,
+    /// Whether all edges were on time before the cluster was down, which has just ended.
+    follows_downtime: bool,
 }
 
 impl GroupTask {
@@ -78,18 +90,25 @@ impl GroupTask {
         });
         let evaluation = GroupEvaluation::new(saved.unwrap_or_default());
         let began_ms = context.now_ms();
+        let (corrections, mut requested_corrections) = mpsc::channel(1);
         let mut task = GroupTask {
             began_ms,
+            follows_downtime: false,
             context,
             scheduled,
             evaluation,
             results: Default::default(),
             recent: Default::default(),
-            absent: Default::default(),
+            lacks_shards: false,
+            is_current: false,
+            corrections,
             pace: Pace::default(),
             unsaved: Default::default(),
         };
         task.return_from_the_future();
+        task.follows_downtime = task.evaluation.state.evaluated_ms.is_some()
+            && !task.evaluation.state.lacks_data()
+            && began_ms - task.due_ms(task.next_ms()) > DOWNTIME_MS;
         task.publish(false);
         let goes_on =
             task.evaluation.state.evaluated_ms.is_some() && !task.context.rules.cluster.is_alone();
@@ -107,6 +126,9 @@ impl GroupTask {
             };
             task.scheduled = scheduled;
             positions.mark_unchanged();
+            if let Ok(request) = requested_corrections.try_recv() {
+                task.correct(request).await?;
+            }
             if task.run_once().await? {
                 continue;
             }
@@ -121,11 +143,14 @@ impl GroupTask {
             let woken = async {
                 tokio::select! {
                     biased;
-                    _ = changes.changed() => {}
-                    _ = positions.changed(), if waits_for_inputs => {}
+                    request = requested_corrections.recv() => request,
+                    _ = changes.changed() => None,
+                    _ = positions.changed(), if waits_for_inputs => None,
                 }
             };
-            let _ = timeout(pause, woken).await;
+            if let Ok(Some(request)) = timeout(pause, woken).await {
+                task.correct(request).await?;
+            }
         }
         task.remove().await
     }
@@ -138,7 +163,7 @@ impl GroupTask {
             self.context.querier(&self.scheduled.tenant, &Absent::default(), self.origin());
         let held = MissingData { holds_alerts: true, ..MissingData::default() };
         let missing =
-            (0..self.scheduled.group.rules.len()).map(|index| (index, held.clone())).collect();
+            self.scheduled.group.rules.iter().map(|rule| (rule.id, held.clone())).collect();
         let external = &self.context.rules.options.external;
         let inputs = Inputs {
             group: &self.scheduled.group,
@@ -176,7 +201,7 @@ impl GroupTask {
         for _ in 0..RUN_TIMESTAMPS {
             let span =
                 debug_span!(target: "tributary::rules", "evaluate", time_ms = self.next_ms());
-            self.evaluate(absent).instrument(span).await;
+            self.evaluate(&absent).instrument(span).await?;
             let next = self.ready(self.next_ms()).await;
             has_caught_up = next.is_none();
             match next {
@@ -203,25 +228,51 @@ impl GroupTask {
         if is_too_slow {
             self.skip_due_timestamps();
         }
+        self.save().await?;
+        let is_current = is_too_slow
+            || self.context.now_ms() - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
+            || (has_caught_up && self.follows_current_inputs());
+        self.publish(is_current);
+        self.notify();
+        Ok(())
+    }
+
+    /// Changes the alerts of a rule that a backfill has evaluated again.
+    async fn correct(
+        &mut self,
+        (rule, correction, saved): CorrectionRequest,
+    ) -> Result<(), Deposed> {
+        if let Some(state) = self.evaluation.state.rules.get_mut(&rule) {
+            let before = state.clone();
+            correction.apply(state, self.context.now_ms());
+            if *state != before {
+                self.save().await?;
+                self.notify();
+            }
+        }
+        let _ = saved.send(());
+        Ok(())
+    }
+
+    async fn save(&mut self) -> Result<(), Deposed> {
         let mut states = std::mem::take(&mut self.unsaved);
         states.insert(self.scheduled.key.clone(), Some(self.packed_state()));
         let span = debug_span!(target: "tributary::rules", "save_state");
-        self.context.role.save(states).instrument(span).await?;
-        let now_ms = self.context.now_ms();
-        let is_current = is_too_slow
-            || now_ms - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
-            || (has_caught_up && self.follows_current_inputs());
-        self.publish(is_current);
-        if is_current && !self.is_silenced_watchdog() {
-            let cluster = self.context.rules.cluster.metadata();
-            let is_tenant = |name: &str| {
-                cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
-            };
-            let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
-            let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
-            self.context.alertmanagers.notify(&role, &due);
+        self.context.role.save(states).instrument(span).await
+    }
+
+    fn notify(&mut self) {
+        if !self.is_current || self.is_silenced_watchdog() {
+            return;
         }
-        Ok(())
+        let cluster = self.context.rules.cluster.metadata();
+        let is_tenant = |name: &str| {
+            cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
+        };
+        let now_ms = self.context.now_ms();
+        let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
+        let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
+        self.context.alertmanagers.notify(&role, &due);
     }
 
     /// Whether the rule group is lagging only because other rule groups are, for example by their
@@ -261,7 +312,7 @@ impl GroupTask {
         let has_error = self.evaluation.state.rules.values().any(|rule| rule.error.is_some());
         file.starts_with(BUILT_IN)
             && group.name == WATCHDOG_GROUP
-            && (has_error || self.absent.lacks_shards || self.context.rules.health().is_lagging())
+            && (has_error || self.lacks_shards || self.context.rules.health().is_lagging())
     }
 
     /// The name of the rule group in the log of slow queries.
@@ -280,34 +331,55 @@ impl GroupTask {
         if context.now_ms() < due_ms + SETTLE_MS {
             return None;
         }
-        // After the cluster was down, edges need some time to deliver. That does not hold for one
-        // that was late before.
-        let since_ms =
-            if self.evaluation.state.lacks_data() { due_ms } else { due_ms.max(self.began_ms) };
-        let reads_spans = self.scheduled.reads_spans.contains(&true);
+        let lacked_shards = self.evaluation.state.lacks_shards_since_ms.is_some();
+        let since_ms = if lacked_shards { due_ms } else { due_ms.max(self.began_ms) };
+        let scheduled = &*self.scheduled;
         let freshness = context.freshness().await;
-        let mut absent = Absent::at(time_ms, reads_spans, &freshness, context.now_ms() - since_ms)?;
+        let waiting = Waiting {
+            time_ms,
+            waited_ms: context.now_ms() - since_ms,
+            reads_spans: scheduled.reads_spans.contains(&true),
+            follows_downtime: self.follows_downtime
+                && context.now_ms() < self.began_ms + PATIENCE_MS,
+            is_fed_by: &|edge| {
+                scheduled
+                    .group
+                    .rules
+                    .iter()
+                    .any(|rule| outages::feeds(context, edge, scheduled, rule))
+            },
+        };
         let positions = context.positions.borrow();
-        for input in &self.scheduled.inputs {
-            let input = positions.get(input).filter(|input| input.until_ms >= time_ms)?;
-            absent.inherit(&input.absent, time_ms);
-        }
-        Some(absent)
+        let is_there = |input| positions.get(input).is_some_and(|input| input.until_ms >= time_ms);
+        let has_inputs = scheduled.inputs.iter().all(is_there);
+        drop(positions);
+        Absent::at(&waiting, &freshness).filter(|_| has_inputs)
     }
 
-    async fn evaluate(&mut self, absent: Absent) {
+    async fn evaluate(&mut self, absent: &Absent) -> Result<(), Deposed> {
         let time_ms = self.next_ms();
         let scheduled = self.scheduled.clone();
         let context = self.context.clone();
         let group = &*scheduled.group;
+        // No other rule group has to be woken for this.
+        context.positions.send_if_modified(|positions| {
+            positions.entry(scheduled.key.clone()).and_modify(|own| own.begun_ms = time_ms);
+            false
+        });
+        outages::note(&context, &absent.edges, time_ms).await?;
         let before = self.evaluation.state.clone();
         let since_ms = absent.lacks_shards.then(|| before.lacks_shards_since_ms.unwrap_or(time_ms));
         let querier = Querier {
             recent: self.recent_results(),
-            ..context.querier(&scheduled.tenant, &absent, self.origin())
+            ..context.querier(&scheduled.tenant, absent, self.origin())
         };
         let external = &context.rules.options.external;
-        let missing: BTreeMap<_, _> = absent.by_rule(&scheduled, time_ms, since_ms);
+        let healing = context.rules.healing(&scheduled.tenant);
+        let mut missing =
+            outages::missing_data(&context, &scheduled, &group.rules, &absent.edges, &healing);
+        for of_rule in missing.values_mut() {
+            of_rule.holds_alerts = since_ms.is_some_and(|since_ms| since_ms >= time_ms - HOLD_MS);
+        }
         let inputs = Inputs { group, time_ms, querier: &querier, external, missing: &missing };
         self.evaluation.evaluate(&inputs, &mut self.results).await;
 
@@ -316,7 +388,7 @@ impl GroupTask {
         let interval = Duration::from_millis(group.interval_ms as u64);
         self.pace.note_evaluation(Instant::now(), Duration::from_secs_f32(state.seconds), interval);
         context.metrics.evaluations.add(group.rules.len() as u64);
-        let mut reason = absent.reason();
+        let mut reason = absent.lacks_shards.then(|| Gap::LACKS_SHARDS.into());
         for rule in &group.rules {
             let Some(error) = state.of(rule).and_then(|state| state.error.as_ref()) else {
                 continue;
@@ -328,7 +400,8 @@ impl GroupTask {
             reason = reason.or(rule.alerting.is_none().then(|| "a rule failed".into()));
         }
         reason.into_iter().for_each(|reason| self.add_gap(time_ms, time_ms, reason));
-        self.absent = absent;
+        self.lacks_shards = absent.lacks_shards;
+        Ok(())
     }
 
     /// The latest results of this rule group, and of those that it reads.
@@ -348,7 +421,7 @@ impl GroupTask {
             self.context.role.store(tenant, self.results.iter(), first_ms - 1).await?
         {
             if self.evaluation.state.rules.values().all(|rule| rule.error.is_none())
-                && !self.absent.lacks_shards
+                && !self.lacks_shards
             {
                 warn!(%tenant, file, group = group.name, %error, "the results of rules could not be stored");
             }
@@ -382,7 +455,7 @@ impl GroupTask {
         let from_ms = from_ms.max(group.timestamp_at(to_ms - MAX_BACKFILL_MS));
         let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
         if group.has_recording_rules() {
-            self.unsaved.insert(backfill_key(tenant, &backfill), Some(pack(&backfill)));
+            self.unsaved.insert(backfill.key(tenant), Some(pack(&backfill)));
         }
     }
 
@@ -434,7 +507,8 @@ impl GroupTask {
     }
 
     /// Tells the metrics and the rule groups that wait for this one how far it is.
-    fn publish(&self, is_current: bool) {
+    fn publish(&mut self, is_current: bool) {
+        self.is_current = is_current;
         let scheduled = self.scheduled.clone();
         let state = &self.evaluation.state;
         let key = scheduled.key.clone();
@@ -449,7 +523,8 @@ impl GroupTask {
         let recent = self.recent.iter().map(|(_, results)| results.clone()).collect();
         let position = Position {
             until_ms: self.next_ms() - 1,
-            absent: self.absent.clone(),
+            begun_ms: self.next_ms() - self.scheduled.group.interval_ms,
+            corrections: self.corrections.clone(),
             is_current,
             recent,
         };

@@ -8,8 +8,8 @@ use tributary_model::Tenant;
 use tributary_runtime::{BudgetMetrics, Counter, Metric, NamedBudget, metric_specs, metrics};
 
 use super::remote_write::TargetMetrics;
-use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::Key;
+use crate::cluster::scheduled_group::ScheduledGroup;
 
 metrics! {
     #[derive(Default)]

@@ -2,7 +2,7 @@
 //! runs a task for each rule group, and one for the incidents of each tenant.
 
 pub(crate) mod alertmanagers;
-mod backfill_task;
+mod backfill;
 mod context;
 mod group_task;
 mod incidents;
@@ -10,6 +10,7 @@ mod lost_edges;
 pub(crate) mod metrics;
 mod notification;
 mod objectives;
+mod outages;
 mod pace;
 mod readiness;
 pub(crate) mod remote_write;
@@ -158,10 +159,15 @@ impl Tasks {
         self.start("the update of SLO thresholds", "thresholds".into(), || {
             objectives::keep_thresholds(context.clone())
         });
-        self.start("the backfill of rules", "backfills".into(), || async move {
-            context.role.fence_shards().await;
-            backfill_task::run(context).await
+        self.start("the watch over late edges", "late edges".into(), || {
+            outages::watch_edges(context.clone())
         });
+        // A long backfill that somebody has ordered must not delay the healing.
+        for (name, kind) in
+            [("the backfill of rules", Kind::Backfill), ("the healing of outages", Kind::Healing)]
+        {
+            self.start(name, name.into(), || backfill::run(context.clone(), kind));
+        }
     }
 
     fn start<F: Future<Output = Result<(), Deposed>> + Send + 'static>(

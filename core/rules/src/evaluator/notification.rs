@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use tributary_model::{Labels, Tenant};
 
-use crate::cluster::catalogue::ScheduledGroup;
+use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{AlertPhase, GroupState};
 
 /// The interval at which an unchanged alert is resent.
-const RESEND_MS: i64 = 60_000;
+pub(super) const RESEND_MS: i64 = 60_000;
 /// An Alertmanager resolves a firing alert by itself after it has missed so many repetitions.
 const VALID_REPETITIONS: i64 = 4;
 pub(super) const VALID_MS: i64 = VALID_REPETITIONS * RESEND_MS;

@@ -1,98 +1,145 @@
 //! Decides whether the data for a timestamp is there, and what is missing if it does not come. No
 //! IO.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tributary_proto::EdgeId;
 use tributary_query::source::MAX_HOLD_MS;
 use tributary_query::span_series::{EdgeWatermark, Freshness};
 
-use crate::cluster::catalogue::ScheduledGroup;
-use crate::evaluation::MissingData;
-
-/// How long an evaluation waits for data that is missing.
+/// How long an evaluation waits at most for data that is missing.
 pub(super) const PATIENCE_MS: i64 = MAX_HOLD_MS;
 /// How long it waits for the edges of cores. Queries do not wait for them at all, so they are never
 /// called late.
 const PATIENCE_WITH_CORES_MS: i64 = 20_000;
-/// How long missing data keeps alerts from being resolved.
-const HOLD_MS: i64 = 15 * 60_000;
+/// By how much an edge has to exceed its usual lag to be overdue, and to be late.
+const OVERDUE_MS: i64 = 3_000;
+const LATE_MS: i64 = 13_000;
+/// The usual lag of an edge that reports none, or a longer one.
+const MAX_USUAL_LAG_MS: i64 = PATIENCE_MS - LATE_MS;
+
+/// How far the watermark of an edge is behind the clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Delay {
+    /// All rules wait for the edge, since its feed may not yet list a new service.
+    OnTime,
+    /// Only the rules that the edge feeds wait for it.
+    Overdue,
+    /// Rules go on without the edge, and are evaluated again when its data has arrived.
+    Late,
+}
+
+/// A timestamp that is due.
+pub(super) struct Waiting<'a> {
+    pub(super) time_ms: i64,
+    pub(super) waited_ms: i64,
+    /// Rules on samples do not wait for edges, since a watermark says nothing about their senders.
+    pub(super) reads_spans: bool,
+    /// Whether late edges may only need a moment to connect, after the cluster was down.
+    pub(super) follows_downtime: bool,
+    pub(super) is_fed_by: &'a dyn Fn(&EdgeWatermark) -> bool,
+}
 
 /// The data that is missing from an evaluation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Absent {
-    pub(super) edges: BTreeMap<EdgeId, EdgeWatermark>,
+    /// The late edges, whether they feed the rules or not.
+    pub(super) edges: Vec<EdgeWatermark>,
+    /// The edges for which queries must not wait.
+    pub(super) not_awaited: BTreeSet<EdgeId>,
     pub(super) lacks_shards: bool,
 }
 
+impl Delay {
+    pub(super) fn of(edge: &EdgeWatermark, freshness: &Freshness) -> Delay {
+        let usual_ms = edge.feed.max_lag_ms.map_or(i64::MAX, i64::from).min(MAX_USUAL_LAG_MS);
+        match freshness.read_ms.saturating_sub(edge.watermark_ms).saturating_sub(usual_ms) {
+            ..OVERDUE_MS => Delay::OnTime,
+            OVERDUE_MS..LATE_MS => Delay::Overdue,
+            LATE_MS.. => Delay::Late,
+        }
+    }
+}
+
 impl Absent {
-    /// Returns `None` while it is better to wait. `waited_ms`: for how long the timestamp has
-    /// waited.
-    pub(super) fn at(
-        time_ms: i64,
-        reads_spans: bool,
-        freshness: &Freshness,
-        waited_ms: i64,
-    ) -> Option<Absent> {
+    /// Returns `None` while it is better to wait.
+    pub(super) fn at(waiting: &Waiting<'_>, freshness: &Freshness) -> Option<Absent> {
+        let Waiting { time_ms, waited_ms, reads_spans, follows_downtime, is_fed_by } = *waiting;
+        let mut absent = Absent { lacks_shards: !freshness.has_all_shards, ..Absent::default() };
         // A group that begins in the next window has a sample at the end of this one. So the
         // watermark must be beyond the timestamp.
-        let behind =
-            || freshness.edges.iter().filter(|edge| reads_spans && edge.watermark_ms <= time_ms);
-        let is_about_to_send =
-            |edge: &EdgeWatermark| edge.watermark_ms > time_ms - PATIENCE_WITH_CORES_MS;
-        if waited_ms < PATIENCE_WITH_CORES_MS && behind().any(is_about_to_send) {
-            return None;
+        for edge in freshness.edges.iter().filter(|edge| edge.watermark_ms <= time_ms) {
+            let delay = Delay::of(edge, freshness);
+            let is_worth_waiting = || match delay {
+                _ if !edge.is_awaited => {
+                    waited_ms.max(time_ms.saturating_sub(edge.watermark_ms))
+                        < PATIENCE_WITH_CORES_MS
+                }
+                Delay::OnTime => true,
+                Delay::Overdue => is_fed_by(edge),
+                Delay::Late => follows_downtime && is_fed_by(edge),
+            };
+            if reads_spans && is_worth_waiting() {
+                return None;
+            }
+            if edge.is_awaited && delay == Delay::Late {
+                absent.edges.push(edge.clone());
+            }
+            if reads_spans || delay == Delay::Late {
+                absent.not_awaited.insert(edge.edge);
+            }
         }
-        let edges =
-            behind().filter(|edge| edge.is_awaited).map(|edge| (edge.edge, edge.clone())).collect();
-        let absent = Absent { edges, lacks_shards: !freshness.has_all_shards };
-        (waited_ms >= PATIENCE_MS || absent.reason().is_none()).then_some(absent)
+        (waited_ms >= PATIENCE_MS || !absent.lacks_shards).then_some(absent)
     }
+}
 
-    /// Adds what a rule group lacked whose results are read at this time.
-    pub(super) fn inherit(&mut self, input: &Absent, time_ms: i64) {
-        self.edges.extend(
-            input.edges.clone().into_iter().filter(|(_, edge)| edge.watermark_ms <= time_ms),
-        );
-    }
+/// The edges without which rules are evaluated at present.
+pub(super) fn late_edges(freshness: &Freshness) -> impl Iterator<Item = &EdgeWatermark> {
+    freshness
+        .edges
+        .iter()
+        .filter(|edge| edge.is_awaited && Delay::of(edge, freshness) == Delay::Late)
+}
 
-    pub(super) fn edge_ids(&self) -> BTreeSet<EdgeId> {
-        self.edges.keys().copied().collect()
-    }
+#[cfg(test)]
+mod tests {
+    use tributary_model::Feed;
 
-    /// Why recorded values may be wrong. `None` if nothing is absent.
-    pub(super) fn reason(&self) -> Option<String> {
-        match &self.names()[..] {
-            _ if self.lacks_shards => Some("some shards could not be read".into()),
-            [] => None,
-            [edge] => Some(format!("the edge {edge} was late")),
-            edges => Some(format!("the edges {} were late", edges.join(", "))),
-        }
-    }
+    use super::*;
 
-    /// Returns the data that each rule of a rule group lacks, by the rule's index.
-    pub(super) fn by_rule(
-        &self,
-        group: &ScheduledGroup,
-        time_ms: i64,
-        lacks_shards_since_ms: Option<i64>,
-    ) -> BTreeMap<usize, MissingData> {
-        let is_recent = |since_ms: i64| since_ms >= time_ms - HOLD_MS;
-        let of_samples = MissingData {
-            late_edges: Vec::new(),
-            holds_alerts: lacks_shards_since_ms.is_some_and(is_recent),
+    /// After how many seconds the timestamp of an edge's last watermark is evaluated, and whether
+    /// the edge is late then.
+    fn evaluated_after(max_lag_ms: Option<u32>, reads_spans: bool, is_fed: bool) -> (i64, bool) {
+        let mut feed = Feed::default();
+        feed.max_lag_ms = max_lag_ms;
+        let edge = EdgeWatermark {
+            edge: EdgeId([1; 16]),
+            name: "far".into(),
+            watermark_ms: 0,
+            is_awaited: true,
+            feed: feed.into(),
         };
-        let holds_alerts =
-            of_samples.holds_alerts || self.edges.values().any(|edge| is_recent(edge.watermark_ms));
-        let of_spans = MissingData { late_edges: self.names(), holds_alerts };
-        let missing = group
-            .reads_spans
-            .iter()
-            .map(|reads_spans| if *reads_spans { &of_spans } else { &of_samples });
-        missing.cloned().enumerate().collect()
+        let evaluated = (0..).find_map(|seconds| {
+            let read_ms = 1000 * seconds;
+            let freshness = Freshness { edges: vec![edge.clone()], has_all_shards: true, read_ms };
+            let waiting = Waiting {
+                time_ms: 0,
+                waited_ms: read_ms,
+                reads_spans,
+                follows_downtime: false,
+                is_fed_by: &|_| is_fed,
+            };
+            Some((seconds, !Absent::at(&waiting, &freshness)?.edges.is_empty()))
+        });
+        evaluated.unwrap()
     }
 
-    fn names(&self) -> Vec<String> {
-        BTreeSet::from_iter(self.edges.values().map(|edge| edge.name.clone())).into_iter().collect()
+    #[test]
+    fn rules_wait_longer_for_an_edge_that_feeds_them_but_never_over_a_minute() {
+        assert_eq!(evaluated_after(Some(12_000), false, true), (0, false));
+        assert_eq!(evaluated_after(Some(12_000), true, false), (15, false));
+        assert_eq!(evaluated_after(Some(12_000), true, true), (25, true));
+        assert_eq!(evaluated_after(Some(u32::MAX), true, true), (60, true));
+        assert_eq!(evaluated_after(None, true, true), (60, true));
     }
 }

@@ -1,6 +1,7 @@
 //! The evaluator over a real store. The simulator has the changes between several cores.
 
 mod incidents;
+mod late_edges;
 mod own_alerts;
 mod remote_write;
 mod world;
@@ -13,10 +14,10 @@ use tributary_model::{
 };
 use tributary_proto::{Ack, ShardId};
 use tributary_query::report::{Requester, SlowQueries};
-use tributary_rules::{Options, RuleFilter, slo};
+use tributary_rules::{Options, slo};
 use tributary_store::{RuleWrite, ShardCommand};
 
-use self::world::{START_MS, Spans, World, seconds};
+use self::world::{START_MS, Spans, World};
 
 /// The seconds since the start of a test.
 const ELAPSED: &str = "(vector(time()) % 86400)";
@@ -170,81 +171,6 @@ async fn a_recorded_histogram_that_is_too_large_costs_only_itself() {
     assert_eq!(error(1), None);
     assert_eq!(world.samples("tenth{size='narrow'}").await.len(), 2);
     assert_eq!(world.samples("tenth{size='wide'}").await, []);
-}
-
-/// Each edge has a service. That of the second one fails all the time, and this edge is partitioned
-/// from the core for a while.
-async fn run_with_cut(world: &mut World, cut: std::ops::Range<i64>, until_s: i64) {
-    let mut waiting = Vec::new();
-    for end_s in every_ten_seconds(0, until_s) {
-        world.until(end_s + 3).await;
-        world
-            .deliver(1, [Spans { service: "cart", end_s, fast: 10, slow: 0, failed: 0 }], end_s)
-            .await;
-        waiting.push(Spans {
-            service: "pay",
-            end_s,
-            fast: 0,
-            slow: 0,
-            failed: 1 + end_s as u32 % 7,
-        });
-        if !cut.contains(&end_s) {
-            world.deliver(2, waiting.drain(..), end_s).await;
-        }
-    }
-}
-
-fn rules_of_failures() -> String {
-    format!(
-        "{{ name: records, interval: 10s, rules: [{{ record: failures, expr: 'sum(rate({CALLS}{{status_code=\"STATUS_CODE_ERROR\"}}[1m])) > 0' }}] }},
-         {{ name: alerts, interval: 10s, rules: [{{ alert: Failing, expr: failures }}] }},
-         {{ name: samples, interval: 10s, rules: [{{ record: one, expr: 1 }}] }}"
-    )
-}
-
-#[tokio::test(start_paused = true)]
-async fn late_edge_resolves_no_alert_and_a_backfill_repairs_the_values() {
-    let mut undisturbed = World::with(&rules_of_failures()).await;
-    run_with_cut(&mut undisturbed, 0..0, 900).await;
-    let expected = Vec::from_iter(undisturbed.samples("failures").await.into_iter().take(80));
-    drop(undisturbed);
-
-    let mut world = World::with(&rules_of_failures()).await;
-    run_with_cut(&mut world, 100..700, 900).await;
-    let late = r#"{late_edges="edge-2"}"#;
-    assert_eq!(
-        world.notified(),
-        ["{}", late, "{}"].map(|annotations| (10, None, annotations.into()))
-    );
-    assert_ne!(world.samples("failures").await.get(..80), Some(&expected[..]));
-    let gaps = world.group("records").state.gaps;
-    assert_eq!(
-        Vec::from_iter(gaps.iter().map(|gap| (seconds(gap.from_ms), seconds(gap.to_ms)))),
-        [(90, 640)]
-    );
-    assert_eq!(world.group("samples").state.gaps, []);
-
-    world
-        .core
-        .rules
-        .backfill(&Tenant::default(), RuleFilter::default(), START_MS + 10_000, START_MS + 800_000)
-        .await
-        .expect("ordered");
-    world.until(910).await;
-    assert_eq!(world.samples("failures").await[..80], expected);
-    assert_eq!(world.group("records").state.gaps, []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn edge_that_stays_down_holds_alerts_for_fifteen_minutes() {
-    let mut world = World::with(&rules_of_failures()).await;
-    run_with_cut(&mut world, 100..i64::MAX, 1100).await;
-    assert_eq!(world.notified().last().map(|(_, ended, _)| *ended), Some(Some(1000)));
-    assert_eq!(
-        world.group("samples").state.evaluated_ms.map(seconds),
-        Some(1100),
-        "this rule group does not wait"
-    );
 }
 
 #[tokio::test(start_paused = true)]

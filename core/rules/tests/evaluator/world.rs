@@ -1,6 +1,7 @@
 //! A single core in memory with an evaluator, under a paused clock. Its edges are batches that the
 //! test proposes.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -17,8 +18,10 @@ use tokio::task::JoinHandle;
 use tributary_core::testing::join_edge;
 use tributary_core::{Core, CoreHandle, Environment};
 use tributary_disk::memory::MemoryDisk;
+use tributary_metadata::MetadataCommand;
 use tributary_model::{
-    DeltaSet, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant, WindowEnd, rfc3339,
+    DeltaSet, Feed, Group, GroupContent, Labels, Layout, SeriesKind, SpanKind, StatusCode, Tenant,
+    WindowEnd, rfc3339,
 };
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
@@ -50,7 +53,8 @@ type Notified = Vec<(i64, Option<i64>, String)>;
 
 struct Sent {
     notified: Mutex<Notified>,
-    labels: Mutex<BTreeSet<Labels>>,
+    /// When an alert was first sent as firing, or as resolved.
+    changes: Mutex<Vec<(i64, (Labels, bool))>>,
     clock: Arc<TokioClock>,
 }
 
@@ -75,7 +79,13 @@ impl AlertmanagerClient for Sent {
             let ended = (ends_ms <= self.clock.now_ms()).then(|| seconds(ends_ms));
             let notified = (seconds(starts_ms), ended, alert.annotations.to_string());
             self.notified.lock().push(notified);
-            self.labels.lock().insert(alert.labels);
+            let change = (alert.labels.clone(), ended.is_none());
+            let mut changes = self.changes.lock();
+            if changes.iter().rfind(|(_, known)| known.0 == change.0).map(|(_, known)| known)
+                != Some(&change)
+            {
+                changes.push((seconds(self.clock.now_ms()), change));
+            }
         }
         Outcome::accepted()
     }
@@ -109,7 +119,7 @@ impl World {
         let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
         let sent = Arc::new(Sent {
             notified: Mutex::default(),
-            labels: Mutex::default(),
+            changes: Mutex::default(),
             clock: clock.clone(),
         });
         rule_options.alertmanagers = vec![AlertmanagerTarget {
@@ -180,6 +190,27 @@ impl World {
         .await;
     }
 
+    /// Stores the feed that an edge with these services of the default tenant would report.
+    pub(crate) async fn report_feed(&mut self, edge: u8, services: &[&str]) {
+        self.join(edge).await;
+        let mut feed = Feed::default();
+        feed.max_lag_ms = Some(13_000);
+        for service in services {
+            feed.add(&Tenant::default(), SeriesKind::Spans, &[(Feed::SERVICE, service)]);
+        }
+        let put =
+            MetadataCommand::PutFeed { id: EdgeId([edge; 16]).to_string(), feed: feed.into() };
+        self.core.cluster.change(put).await.expect("it is never refused");
+    }
+
+    async fn join(&mut self, edge: u8) {
+        if let Entry::Vacant(last_seq) = self.last_seqs.entry(edge) {
+            last_seq.insert(Seq::default());
+            let join = join_edge(EdgeId([edge; 16]), &format!("edge/edge-{edge}"));
+            self.core.cluster.change(join).await.expect("the edge is new");
+        }
+    }
+
     /// Delivers spans of an edge, and its watermark.
     pub(crate) async fn deliver(
         &mut self,
@@ -214,10 +245,7 @@ impl World {
                 }
             }
         }
-        if !self.last_seqs.contains_key(&edge) {
-            let join = join_edge(EdgeId([edge; 16]), &format!("edge/edge-{edge}"));
-            self.core.cluster.change(join).await.expect("the edge is new");
-        }
+        self.join(edge).await;
         let set = set.with_aggregates();
         let seq = self.last_seqs.entry(edge).or_default();
         *seq = seq.next();
@@ -268,7 +296,38 @@ impl World {
 
     /// The labels of all alerts that were ever sent.
     pub(crate) fn alert_labels(&self) -> BTreeSet<Labels> {
-        self.sent.labels.lock().clone()
+        self.sent.changes.lock().iter().map(|(_, (labels, _))| labels.clone()).collect()
+    }
+
+    /// A line for each time that an alert was first sent as firing, or as resolved.
+    pub(crate) fn pages(&self) -> String {
+        let line = |(at_s, (labels, is_firing)): &(i64, (Labels, bool))| {
+            let values = Vec::from_iter(labels.iter().map(|(_, value)| value)).join(" ");
+            format!("{at_s} {} {values}\n", if *is_firing { "firing" } else { "resolved" })
+        };
+        self.sent.changes.lock().iter().map(line).collect()
+    }
+
+    /// The values of all series that match up to a time, without stale markers.
+    pub(crate) async fn values(
+        &self,
+        selector: &str,
+        until_s: i64,
+    ) -> BTreeSet<(Labels, i64, String)> {
+        let matchers = parse_selector(selector).expect("valid");
+        let end = START_MS + 1000 * until_s;
+        let selection = Selection { tenant: Tenant::default(), matchers, start: 0, end };
+        let mut all = BTreeSet::new();
+        for series in self.core.series.select(&selection).await.expect("reads").series {
+            for (time_ms, value) in series.points().filter(|(_, value)| !value.float().is_nan()) {
+                all.insert((
+                    series.labels.clone(),
+                    seconds(time_ms),
+                    format!("{:.9}", value.float()),
+                ));
+            }
+        }
+        all
     }
 }
 

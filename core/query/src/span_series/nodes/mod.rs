@@ -36,7 +36,7 @@ use self::answers::{AnswerError, ShardState};
 use super::lag::{AwaitedData, Lag};
 use super::reading::{ReadRequest, Reading, present_bounds, used_bounds};
 use super::sums::{DeletedServices, NodeSums, SumsRequest};
-use super::{Options, PartOfSeries, SpanSeries, missing};
+use super::{PartOfSeries, SpanSeries, missing};
 use crate::report::{TARGET, add_other_core};
 use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
 
@@ -48,6 +48,8 @@ pub(super) struct OpenShards {
     pub(super) views: Vec<View>,
     pub(super) parts: Vec<NodePart>,
     pub(super) warnings: Vec<String>,
+    /// The time up to which the answer is complete. `None` if a shard has no watermark yet.
+    pub(super) complete_to: Option<TimeMs>,
     awaited: AwaitedData,
 }
 
@@ -78,10 +80,6 @@ impl OpenShards {
         self.views.iter().map(|view| self.awaited.relevant(&view.completeness())).chain(others)
     }
 
-    pub(super) fn lag(&self, options: &Options) -> Lag {
-        Lag::of(self.completeness(), self.awaited.requested_to, options)
-    }
-
     /// The deletes that overlap a time range, which must be that with which the shards were opened.
     pub(super) fn deletes(&self, selection: &Selection, within: TimeRange) -> Vec<DeletedServices> {
         let others = self.parts.iter().flat_map(|part| &part.states);
@@ -109,9 +107,13 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
-        let requested_to = selection.end.min(self.clock.now_ms());
-        let awaited = AwaitedData { requested_to, not_awaited: (self.options.not_awaited)() };
-        self.open_shards_for(selection, awaited).await
+        let now_ms = self.clock.now_ms();
+        let awaited = AwaitedData::new(selection.end, now_ms, (self.options.not_awaited)());
+        let mut shards = self.open_shards_for(selection, awaited).await?;
+        let lag = Lag::of(shards.completeness(), selection, now_ms, &self.options);
+        shards.complete_to = lag.complete_to;
+        shards.warnings.extend(lag.warnings);
+        Ok(shards)
     }
 
     #[instrument(target = TARGET, name = "open", level = "debug", skip_all)]
@@ -154,6 +156,7 @@ impl SpanSeries {
                 views,
                 parts: Vec::new(),
                 warnings: missing(&failed),
+                complete_to: None,
                 awaited,
             });
         };
@@ -181,7 +184,8 @@ impl SpanSeries {
             }
         }
         let parts = parts.into_iter().map(|opened| NodePart::new(others, opened));
-        Ok(OpenShards { views, parts: parts.collect::<Result<_, _>>()?, warnings, awaited })
+        let parts = parts.collect::<Result<_, _>>()?;
+        Ok(OpenShards { views, parts, warnings, complete_to: None, awaited })
     }
 
     pub(super) async fn series_of_others(
@@ -295,6 +299,7 @@ pub(super) fn open_request(
         tenant: tenant.as_str().to_owned(),
         deletes: deletes.map(requests::write_range),
         requested_to_ms: awaited.requested_to,
+        overdue_before_ms: Some(awaited.overdue_before),
         not_awaited: awaited.not_awaited.iter().map(|edge| edge.0.to_vec().into()).collect(),
     }))
 }

@@ -200,7 +200,8 @@ pub(super) fn read_delete(delete: proto::Delete) -> Result<DeletedServices, Deco
 pub(super) fn read_awaited(request: &proto::OpenRequest) -> Result<AwaitedData, DecodeError> {
     let edges = request.not_awaited.iter().map(|id| id[..].try_into().map_err(|_| Bad("edge")));
     let not_awaited = edges.map(|id| id.map(EdgeId)).collect::<Result<_, _>>()?;
-    Ok(AwaitedData { requested_to: request.requested_to_ms, not_awaited })
+    let overdue_before = request.overdue_before_ms.unwrap_or(i64::MIN);
+    Ok(AwaitedData { requested_to: request.requested_to_ms, overdue_before, not_awaited })
 }
 
 pub(super) fn read_tenant(name: &str) -> Result<Tenant, DecodeError> {

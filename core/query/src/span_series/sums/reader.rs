@@ -15,7 +15,6 @@ use super::reason::NeedsLabelSets;
 use super::request::{Content, Origin, SumsRequest, Target};
 use crate::report::TARGET;
 use crate::source::{AggregateRequest, Selection, SourceError, TimeMs, TopK};
-use crate::span_series::lag::Lag;
 use crate::span_series::nodes::OpenShards;
 use crate::span_series::reading::Reading;
 use crate::span_series::{Options, SpanSeries, resolution, task};
@@ -30,7 +29,6 @@ pub(in crate::span_series) struct SumsReader<'a> {
     range_ms: TimeMs,
     shards: OpenShards,
     cutoffs: RetentionCutoffs,
-    lag: Lag,
 }
 
 /// What a core answers to a [`SumsRequest`].
@@ -48,17 +46,15 @@ impl<'a> SumsReader<'a> {
     ) -> Result<Self, SourceError> {
         let selection = request.selection();
         let shards = source.open_shards(&selection).await?;
-        let lag = shards.lag(&source.options);
         Ok(SumsReader {
             source,
-            reading: source.reading(&shards, &request.tenant, lag.complete_to),
+            reading: source.reading(&shards, &request.tenant, shards.complete_to),
             findings: Findings::default(),
             top_k: None,
             range_ms: request.function.range_ms(),
             cutoffs: shards.cutoffs(&selection),
             selection,
             shards,
-            lag,
         })
     }
 
@@ -114,12 +110,7 @@ impl<'a> SumsReader<'a> {
 
     /// The warnings and the infos about all that was read.
     pub(in crate::span_series) fn into_notes(self) -> (Vec<String>, Vec<String>) {
-        let mut warnings = self.shards.warnings;
         let mut infos = Vec::new();
-        // Without the idle time, the series of an edge that lags far behind are not found at all.
-        if self.findings.first_sample.is_some() || self.reading.idle_ms == 0 {
-            warnings.extend(self.lag.warnings);
-        }
         if let Some(first_sample) = self.findings.first_sample {
             infos = resolution::infos(self.cutoffs, first_sample, self.selection.end);
         }
@@ -130,7 +121,7 @@ impl<'a> SumsReader<'a> {
                  rate of the last window: use a range of {window} or more to count spans"
             ));
         }
-        (warnings, infos)
+        (self.shards.warnings, infos)
     }
 
     fn job(&self, request: SumsRequest) -> Result<Arc<Job>, SourceError> {

@@ -75,7 +75,7 @@ mod tests {
 
     /// Each node has a name, a region, and its lag in seconds, or `None` if it has signed off.
     fn regions_with_gaps(nodes: &[(&str, &str, Option<i64>)], has_all_shards: bool) -> Vec<String> {
-        let mut freshness = Freshness { edges: Vec::new(), has_all_shards };
+        let mut freshness = Freshness { edges: Vec::new(), has_all_shards, read_ms: NOW_MS };
         let mut members = BTreeMap::new();
         for (number, (name, region, lag_s)) in (0..).zip(nodes) {
             let edge = EdgeId([number; 16]);
@@ -90,6 +90,7 @@ mod tests {
                 name: (*name).into(),
                 watermark_ms: NOW_MS - 1000 * lag_s,
                 is_awaited: member.is_awaited(),
+                feed: Default::default(),
             }));
             members.insert(edge.to_string(), member);
         }

@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info, warn};
 use tributary_incidents::{Present, Priority, Progress, Reader, STEP_MS, Watcher};
 use tributary_metadata::DocumentChanges;
-use tributary_model::Tenant;
+use tributary_model::{SeriesKind, Tenant};
 use tributary_query::source::SourceError;
+use tributary_query::span_series::{EdgeWatermark, Freshness};
 use tributary_runtime::poll_off_runtime;
 
 use super::alerts::{alert_labels, is_due, notification};
@@ -20,6 +21,7 @@ use crate::cluster::document::{Kind, pack};
 use crate::evaluator::context::Context;
 use crate::evaluator::metrics::ExaminationMetrics;
 use crate::evaluator::notification::VALID_MS;
+use crate::evaluator::readiness::Delay;
 use crate::evaluator::role::{Deposed, RoleCheck};
 
 /// The interval at which the task looks whether a step that is due has arrived.
@@ -135,6 +137,14 @@ impl IncidentTask {
         let metadata = self.context.rules.cluster.metadata();
         self.has_all_shards = freshness.has_all_shards;
         let is_read = freshness.has_all_shards || !freshness.edges.is_empty();
+        let mut freshness = Freshness::clone(&freshness);
+        let has_spans = |edge: &EdgeWatermark| {
+            edge.feed.series(&self.tenant, SeriesKind::Spans).next().is_some()
+        };
+        let edges = std::mem::take(&mut freshness.edges).into_iter();
+        let edges =
+            edges.filter(|edge| Delay::of(edge, &freshness) == Delay::OnTime || has_spans(edge));
+        freshness.edges = edges.collect();
         is_read.then(|| present(&freshness, &metadata.edges, self.context.now_ms()))
     }
 

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use tributary_prometheus::{SeriesPoints, divide_into_requests};
 use tributary_proto::EdgeId;
 use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
+use tributary_query::span_series::{EdgeWatermark, FedSeries};
 use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
 
 use super::metrics::TargetMetrics;
@@ -17,6 +18,8 @@ use crate::cluster::document::{Key, Kind, pack, unpack};
 use crate::cluster::remote_write_target::{RemoteWriteTarget, TargetPosition};
 use crate::definition::Rule;
 use crate::evaluator::context::Context;
+use crate::evaluator::outages;
+use crate::evaluator::readiness::Delay;
 use crate::evaluator::role::Deposed;
 
 /// How often samples are sent. Data is read this long after it was found to be complete, so that
@@ -107,24 +110,38 @@ impl TargetTask {
             return None;
         }
         let catalogue = context.rules.catalogue();
-        let positions = context.positions.borrow();
         let now_ms = context.now_ms();
-        let is_selected =
-            |rule: &Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
-        let groups = catalogue.groups.iter().filter(|group| {
-            group.tenant == target.tenant && group.group.rules.iter().any(is_selected)
-        });
-        let of_rules = groups
-            .map(|group| positions.get(&group.key).map_or(i64::MIN, |position| position.until_ms));
+        let healing = context.rules.healing(&target.tenant);
+        let unhealed = outages::unhealed(context, &healing);
+        let mut limits_ms = Vec::new();
+        for of in catalogue.groups.iter().filter(|group| group.tenant == target.tenant) {
+            let is_selected =
+                |rule: &&Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
+            for rule in of.group.rules.iter().filter(is_selected) {
+                let stored_ms = context.positions.borrow().get(&of.key).map(|own| own.until_ms);
+                limits_ms.push(stored_ms.unwrap_or(i64::MIN));
+                let edges = unhealed(of.id_of(rule)).into_iter();
+                let edges = edges.filter(|edge| outages::feeds(context, edge, of, rule));
+                limits_ms.extend(edges.map(|edge| edge.watermark_ms - 1));
+            }
+        }
+        let is_awaited = |edge: &&EdgeWatermark| {
+            let naming = &context.rules.options.naming;
+            let feeds = |selector: &Vec<_>| {
+                !FedSeries::select(&edge.feed, &target.tenant, selector, naming).is_empty()
+            };
+            Delay::of(edge, &freshness) != Delay::Late || target.selectors.iter().any(feeds)
+        };
         // A group that begins in the next window has a sample at the end of this one. So the
         // watermark must be beyond the time.
-        let of_edges = freshness.edges.iter().map(|edge| edge.watermark_ms.saturating_sub(1));
+        let awaited = freshness.edges.iter().filter(is_awaited);
+        limits_ms.extend(awaited.map(|edge| edge.watermark_ms.saturating_sub(1)));
         let [latest_ms, earliest_ms] =
             [target.delay, target.max_wait].map(|age| now_ms - age.as_millis() as i64);
         // After the cluster was down, edges and rules need some time to catch up.
         let earliest_ms = if earliest_ms < context.began_ms { i64::MIN } else { earliest_ms };
         let until_ms =
-            of_edges.chain(of_rules).min().unwrap_or(latest_ms).max(earliest_ms).min(latest_ms);
+            limits_ms.into_iter().min().unwrap_or(latest_ms).max(earliest_ms).min(latest_ms);
         let late_edges = freshness.edges.iter().filter(|edge| edge.watermark_ms <= until_ms);
         Some((until_ms, late_edges.map(|edge| edge.edge).collect()))
     }

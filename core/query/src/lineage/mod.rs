@@ -1,0 +1,370 @@
+//! The **lineage** of a query: from which stored series each of its results is made, and whether a
+//! result can appear only because some of them are missing (decision 0110).
+//!
+//! For example, the result `{region="eu"}` of `sum by (region) (rate(calls[5m])) < 1` is made of the
+//! series `calls{region="eu"}`, and appears if their data is late. With `> 100` it would not.
+//!
+//! The analysis runs the query's plan with lineages in the place of series. No IO.
+
+mod bias;
+
+use std::collections::BTreeSet;
+
+use tributary_model::{Labels, METRIC_NAME};
+use tributary_store::Matcher;
+
+use self::bias::Bias;
+use crate::error::Error;
+use crate::parse::parse;
+use crate::plan::{
+    Arithmetic, BinaryOp, Comparison, GroupSide, Matching, Op, Plan, RangeFunction, Root, Selector,
+    SetOp, compile,
+};
+use crate::source::{AggregateOp, Aggregation, Grouping};
+use crate::steps::Steps;
+
+/// More sources become one, which stands for all series of the tenant.
+const MAX_SOURCES: usize = 256;
+/// The functions whose result rises with their argument.
+const RISING: [&str; 7] = ["ceil", "floor", "exp", "sqrt", "ln", "log2", "log10"];
+
+#[derive(Clone, Debug, Default)]
+pub struct Lineage {
+    pub sources: Vec<Source>,
+    bias: Bias,
+}
+
+/// A selector on which a query depends, directly or through recording rules.
+#[derive(Clone, Debug)]
+pub struct Source {
+    pub matchers: Vec<Matcher>,
+    /// Whether a result can appear merely because data of this source is missing.
+    pub can_mislead: bool,
+    /// The labels whose values a result shares with all series that it is made of.
+    shared: Grouping,
+}
+
+/// Returns the lineage of the series that a selector reads, if rules write them.
+type Recorded<'a> = &'a mut dyn FnMut(&[Matcher]) -> Option<Lineage>;
+
+/// An item on the stack of the program.
+#[derive(Default)]
+struct Operand {
+    lineage: Lineage,
+    is_scalar: bool,
+    constant: Option<f64>,
+}
+
+impl Source {
+    /// The labels of a result that the series from which it is made have too.
+    pub fn shared_labels<'a>(
+        &'a self,
+        result: &'a Labels,
+    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+        result.iter().filter(|(name, _)| self.shares(name))
+    }
+
+    fn shares(&self, label: &str) -> bool {
+        match &self.shared {
+            Grouping::By(names) => names.iter().any(|name| name == label),
+            Grouping::Without(names) => {
+                label != METRIC_NAME && names.iter().all(|name| name != label)
+            }
+        }
+    }
+
+    fn group(&mut self, grouping: &Grouping) {
+        match (grouping, &mut self.shared) {
+            (Grouping::By(names), _) => {
+                let shared = names.iter().filter(|name| self.shares(name));
+                self.shared = Grouping::By(shared.cloned().collect());
+            }
+            (Grouping::Without(dropped), Grouping::By(names)) => {
+                names.retain(|name| !dropped.contains(name));
+            }
+            (Grouping::Without(dropped), Grouping::Without(names)) => {
+                names.extend_from_slice(dropped);
+                names.sort_unstable();
+                names.dedup();
+            }
+        }
+    }
+}
+
+impl Lineage {
+    pub fn of(query: &str, recorded: Recorded<'_>) -> Result<Self, Error> {
+        Ok(of_plan(&compile(&parse(query)?, Steps::instant(0))?, recorded))
+    }
+
+    /// The lineage of the results after these labels were set or removed.
+    #[must_use]
+    pub fn without_labels(self, labels: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.grouped(&Grouping::Without(labels.into_iter().map(Into::into).collect()))
+    }
+
+    /// The lineage of those results that a selector matches.
+    #[must_use]
+    pub fn selected_by(mut self, matchers: &[Matcher]) -> Self {
+        for source in &mut self.sources {
+            let shared = matchers.iter().filter(|matcher| source.shares(matcher.name()));
+            let shared = Vec::from_iter(shared.cloned());
+            source.matchers.extend(shared);
+        }
+        self
+    }
+
+    /// The lineage of the results of both.
+    #[must_use]
+    pub fn union(self, other: Lineage) -> Self {
+        let bias = self.bias.with(other.bias);
+        self.joined(other, bias)
+    }
+
+    fn joined(mut self, other: Lineage, bias: Bias) -> Self {
+        let key = |source: &Source| {
+            let matchers = Vec::from_iter(source.matchers.iter().map(Matcher::to_string));
+            format!("{matchers:?} {:?} {}", source.shared, source.can_mislead)
+        };
+        if !self.sources.is_empty() && !other.sources.is_empty() {
+            let known = BTreeSet::from_iter(self.sources.iter().map(key));
+            self.sources.extend(other.sources.into_iter().filter(|new| !known.contains(&key(new))));
+        } else {
+            self.sources.extend(other.sources);
+        }
+        if self.sources.len() > MAX_SOURCES {
+            let can_mislead = self.sources.iter().any(|source| source.can_mislead);
+            let mut all = Source { can_mislead, ..every_series(Vec::new()) };
+            self.sources.iter().for_each(|source| all.group(&source.shared));
+            self.sources = vec![all];
+        }
+        Lineage { sources: self.sources, bias }
+    }
+
+    fn grouped(mut self, grouping: &Grouping) -> Self {
+        self.sources.iter_mut().for_each(|source| source.group(grouping));
+        self
+    }
+
+    fn biased(self, bias: Bias) -> Self {
+        Lineage { bias, ..self }
+    }
+
+    fn misleading(mut self) -> Self {
+        self.sources.iter_mut().for_each(|source| source.can_mislead = true);
+        self
+    }
+
+    fn aggregated(self, Aggregation { op, grouping }: &Aggregation) -> Self {
+        let bias = match (op, self.bias) {
+            (AggregateOp::Sum | AggregateOp::Count, Bias::Low { .. }) => self.bias,
+            (AggregateOp::Sum, Bias::None) | (AggregateOp::Count, _) => Bias::Low { reach_ms: 0 },
+            (AggregateOp::Sum, _) => Bias::Any,
+            (AggregateOp::Avg | AggregateOp::Min | AggregateOp::Max, bias) => bias,
+        };
+        self.grouped(grouping).biased(bias)
+    }
+}
+
+fn every_series(matchers: Vec<Matcher>) -> Source {
+    Source { matchers, can_mislead: false, shared: Grouping::Without(Vec::new()) }
+}
+
+fn of_plan(plan: &Plan, recorded: Recorded<'_>) -> Lineage {
+    let program = match &plan.root {
+        Root::Text(_) => return Lineage::default(),
+        Root::Samples(id) => return of_selector(&plan.selectors[id.0], recorded),
+        Root::Program(program) => program,
+    };
+    let mut stack = Vec::new();
+    for op in program {
+        let result = apply(op, plan, &mut stack, recorded);
+        stack.push(result);
+    }
+    stack.pop().unwrap_or_default().lineage
+}
+
+fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>) -> Operand {
+    let mut pop = || stack.pop().expect("the plan has an operand for each operation");
+    let no_labels = Grouping::By(Vec::new());
+    let scalar = |lineage, constant| Operand { lineage, is_scalar: true, constant };
+    let lineage = match op {
+        Op::Number(value) => return scalar(Lineage::default(), Some(*value)),
+        // Compared with the time in a sample that is not renewed, the clock is too far on.
+        Op::Time => return scalar(Lineage::default().biased(Bias::High), None),
+        Op::ScalarOf => return scalar(pop().lineage.grouped(&no_labels), None),
+        Op::Negate => {
+            let Operand { lineage, is_scalar, constant } = pop();
+            let bias = lineage.bias.negated();
+            let constant = constant.map(|value| -value);
+            return Operand { lineage: lineage.biased(bias), is_scalar, constant };
+        }
+        Op::Binary { op, to_bool, matching, group } => {
+            let right = pop();
+            return binary(*op, *to_bool, matching, group.as_ref(), pop(), right);
+        }
+        Op::Set { op, matching } => {
+            let right = pop().lineage;
+            set(*op, &by_matching(matching), pop().lineage, right)
+        }
+        Op::Select(id) | Op::AddDeltas(id) => {
+            let selector = &plan.selectors[id.0];
+            let lineage = of_selector(selector, recorded);
+            let parameters = selector.function.is_some_and(RangeFunction::takes_scalar).into();
+            with_parameters(lineage, parameters, &mut pop)
+        }
+        Op::Aggregate(aggregation) => pop().lineage.aggregated(aggregation),
+        Op::Top { grouping, .. } | Op::Quantile(grouping) => {
+            with_parameters(pop().lineage.grouped(grouping), 1, &mut pop)
+        }
+        Op::CountValues { label, grouping } => {
+            let counts = pop().lineage.grouped(grouping).without_labels([label]);
+            counts.biased(Bias::Low { reach_ms: 0 })
+        }
+        Op::Deviation { grouping, .. } => {
+            let lineage = pop().lineage.grouped(grouping);
+            let bias = lineage.bias.scrambled();
+            lineage.biased(bias)
+        }
+        Op::Map(function) => {
+            let lineage = pop().lineage;
+            let bias = match function.0 {
+                name if RISING.contains(&name) => lineage.bias,
+                "abs" => lineage.bias.scrambled(),
+                _ => Bias::None,
+            };
+            lineage.biased(bias)
+        }
+        Op::MapWith(_) | Op::Clamp => {
+            let count = if *op == Op::Clamp { 2 } else { 1 };
+            let parameters = with_parameters(Lineage::default(), count, &mut pop);
+            pop().lineage.union(parameters)
+        }
+        Op::HistogramQuantile | Op::HistogramFraction => {
+            let count = if *op == Op::HistogramFraction { 2 } else { 1 };
+            let histograms = pop().lineage.without_labels(["le"]).biased(Bias::None);
+            with_parameters(histograms, count, &mut pop)
+        }
+        Op::Absent(_) => pop().lineage.grouped(&no_labels).misleading().biased(Bias::None),
+        Op::Relabel(relabel) => pop().lineage.without_labels([relabel.target()]),
+        Op::EvaluationTime => pop().lineage.biased(Bias::None),
+        Op::VectorOf | Op::OnlyFloats | Op::HistogramFunctions(_) => pop().lineage,
+    };
+    Operand { lineage, ..Operand::default() }
+}
+
+/// Adds the sources of some scalars on the stack.
+fn with_parameters(lineage: Lineage, count: usize, pop: &mut impl FnMut() -> Operand) -> Lineage {
+    (0..count).fold(lineage, |lineage, _| lineage.union(pop().lineage.biased(Bias::None)))
+}
+
+fn of_selector(selector: &Selector, recorded: Recorded<'_>) -> Lineage {
+    use RangeFunction::*;
+
+    let read = match &selector.subquery {
+        Some(subquery) => of_plan(&subquery.plan, recorded),
+        None => recorded(&selector.matchers).unwrap_or_else(|| Lineage {
+            sources: vec![every_series(selector.matchers.clone())],
+            bias: Bias::None,
+        }),
+    };
+    let reach_ms = selector.range_length.millis(0) + selector.offset;
+    let bias = match (selector.function, read.bias) {
+        (Some(Rate | Increase | InstantRate | Changes | Resets | Count), _)
+        | (Some(Sum), Bias::None) => Bias::Low { reach_ms },
+        (Some(Present | Timestamp), _) => Bias::None,
+        (Some(Delta | InstantDelta | Derivative | PredictLinear), bias)
+        | (Some(StandardDeviation | Variance), bias) => bias.scrambled(),
+        (_, Bias::Low { reach_ms: own_ms }) => Bias::Low { reach_ms: own_ms + reach_ms },
+        (_, bias) => bias,
+    };
+    let read = read.biased(bias);
+    match &selector.aggregation {
+        Some(aggregation) => read.aggregated(aggregation),
+        None => read,
+    }
+}
+
+fn binary(
+    op: BinaryOp,
+    to_bool: bool,
+    matching: &Matching,
+    group: Option<&GroupSide>,
+    left: Operand,
+    right: Operand,
+) -> Operand {
+    let (bias, can_mislead) = match op {
+        BinaryOp::Arithmetic(op) => (bias_of_arithmetic(op, &left, &right), false),
+        BinaryOp::Comparison(op) if to_bool => (bias_of_comparison(op, &left, &right), false),
+        BinaryOp::Comparison(op) => {
+            let filtered = if left.is_scalar { &right } else { &left };
+            let truth = bias_of_comparison(op, &left, &right);
+            (filtered.lineage.bias, matches!(truth, Bias::High | Bias::Any))
+        }
+        BinaryOp::Trim(_) => (left.lineage.bias, false),
+    };
+    let is_scalar = left.is_scalar && right.is_scalar;
+    let matched = by_matching(matching);
+    let (left, right) = match (left.lineage, right.lineage, group) {
+        (one, other, _) if left.is_scalar || right.is_scalar => (one, other),
+        (many, one, Some(GroupSide::Left(copied)))
+        | (one, many, Some(GroupSide::Right(copied))) => {
+            (many.without_labels(copied), one.grouped(&matched))
+        }
+        (one, other, None) => (one.grouped(&matched), other.grouped(&matched)),
+    };
+    let lineage = left.joined(right, bias);
+    let lineage = if can_mislead { lineage.misleading() } else { lineage };
+    Operand { lineage, is_scalar, constant: None }
+}
+
+fn bias_of_arithmetic(op: Arithmetic, left: &Operand, right: &Operand) -> Bias {
+    let [one, other] = [left.lineage.bias, right.lineage.bias];
+    let bias = match op {
+        Arithmetic::Add => return one.with(other),
+        Arithmetic::Sub => return one.minus(other),
+        Arithmetic::Mod | Arithmetic::Pow | Arithmetic::Atan2 => {
+            return one.with(other).scrambled();
+        }
+        Arithmetic::Mul => one.with(other),
+        Arithmetic::Div => one.divided_by(other),
+    };
+    match left.constant.or(right.constant) {
+        Some(0.0) => Bias::None,
+        Some(..0.0) => bias.negated(),
+        _ => bias,
+    }
+}
+
+/// The bias of the comparison's truth, as 0 or 1.
+fn bias_of_comparison(op: Comparison, left: &Operand, right: &Operand) -> Bias {
+    let bias = left.lineage.bias.divided_by(right.lineage.bias);
+    match op {
+        Comparison::Greater | Comparison::GreaterOrEqual => bias,
+        Comparison::NotEqual if right.constant == Some(0.0) => bias,
+        Comparison::Less | Comparison::LessOrEqual => bias.negated(),
+        Comparison::Equal | Comparison::NotEqual => bias.scrambled(),
+    }
+}
+
+fn set(op: SetOp, matched: &Grouping, left: Lineage, right: Lineage) -> Lineage {
+    let bias = left.bias;
+    match op {
+        SetOp::And => left.joined(right.grouped(matched), bias),
+        SetOp::Unless => left.joined(right.grouped(matched).misleading(), bias),
+        // As in `up or vector(0)`, a constant takes the place of series that are missing.
+        SetOp::Or if right.sources.is_empty() && bias == Bias::None => {
+            left.grouped(matched).biased(Bias::Low { reach_ms: 0 })
+        }
+        SetOp::Or => left.grouped(matched).union(right),
+    }
+}
+
+fn by_matching(matching: &Matching) -> Grouping {
+    match matching {
+        Matching::On(names) => Grouping::By(names.clone()),
+        Matching::Ignoring(names) => Grouping::Without(names.clone()),
+    }
+}
+
+#[cfg(test)]
+mod lineage_test;

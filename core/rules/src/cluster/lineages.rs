@@ -1,0 +1,97 @@
+//! From which selectors the results of a tenant's rules come, also through other rules.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tributary_model::{Feed, METRIC_NAME, Naming, SeriesKind, Tenant};
+use tributary_query::span_series::FedSeries;
+use tributary_query::{Lineage, Source};
+use tributary_store::{MatchOp, Matcher};
+
+use super::incidents::INCIDENTS;
+use super::scheduled_group::ScheduledGroup;
+use crate::definition::{ALERT_NAME, ALERT_STATE, Rule};
+use crate::slo::THRESHOLD_METRIC;
+
+pub(crate) struct Lineages {
+    tenant: Tenant,
+    /// By [`ScheduledGroup::id_of`].
+    rules: BTreeMap<u64, RuleLineage>,
+    /// The rules that write each metric, as their rule group and their index in it.
+    writers: BTreeMap<String, Vec<(Arc<ScheduledGroup>, usize)>>,
+}
+
+struct RuleLineage {
+    /// The lineage of the series that the rule writes, or of its alerts.
+    lineage: Lineage,
+    reads_results: bool,
+}
+
+impl Lineages {
+    /// Each of the `groups` comes after those for which it waits.
+    pub(super) fn new(tenant: &Tenant, groups: &[&Arc<ScheduledGroup>]) -> Self {
+        let mut all =
+            Lineages { tenant: tenant.clone(), rules: BTreeMap::new(), writers: BTreeMap::new() };
+        // The cluster's own alerts are about late edges, among other things.
+        let groups = groups.iter().copied().filter(|_| !tenant.is_system());
+        let rules =
+            groups.flat_map(|of| of.group.rules.iter().enumerate().map(move |rule| (of, rule)));
+        let rules = Vec::from_iter(rules);
+        for (scheduled, (index, rule)) in &rules {
+            for metric in rule.metrics() {
+                all.writers.entry(metric.into()).or_default().push((Arc::clone(scheduled), *index));
+            }
+        }
+        // The second round is for rules that read the results of later ones.
+        for (scheduled, (_, rule)) in rules.iter().chain(&rules) {
+            all.rules.insert(scheduled.id_of(rule), all.analyse(rule));
+        }
+        all
+    }
+
+    /// The lineage of the series that a selector reads, if the evaluator provides them.
+    pub(crate) fn of_selector(&self, selector: &[Matcher]) -> Option<Lineage> {
+        let is_name =
+            |matcher: &&Matcher| matcher.name() == METRIC_NAME && matcher.op() == MatchOp::Equal;
+        let metric = selector.iter().find(is_name)?.value();
+        if [THRESHOLD_METRIC, INCIDENTS].contains(&metric) {
+            return Some(Lineage::default());
+        }
+        let writers =
+            self.writers.get(metric)?.iter().map(|(of, index)| (of, &of.group.rules[*index]));
+        let lineages = writers.filter(|(_, rule)| rule.may_match(selector)).map(|(of, rule)| {
+            let known = self.rules.get(&of.id_of(rule));
+            known.map(|known| known.lineage.clone().selected_by(selector)).unwrap_or_default()
+        });
+        lineages.reduce(Lineage::union)
+    }
+
+    /// The sources of a rule that an edge may feed, each with the edge's series.
+    pub(crate) fn fed(&self, id: u64, feed: &Feed, naming: &Naming) -> Vec<(Source, FedSeries)> {
+        let mut fed = Vec::new();
+        for source in self.rules.get(&id).into_iter().flat_map(|rule| &rule.lineage.sources) {
+            let series = FedSeries::select(feed, &self.tenant, &source.matchers, naming);
+            // Otherwise an edge of release 0.1.0 would hold every alert on samples of every tenant.
+            let is_known =
+                |series: &FedSeries| series.kind == SeriesKind::Spans || feed.max_lag_ms.is_some();
+            fed.extend(series.into_iter().filter(is_known).map(|series| (source.clone(), series)));
+        }
+        fed
+    }
+
+    /// Whether a rule reads the results of rules.
+    pub(crate) fn reads_results(&self, id: u64) -> bool {
+        self.rules.get(&id).is_some_and(|rule| rule.reads_results)
+    }
+
+    fn analyse(&self, rule: &Rule) -> RuleLineage {
+        let mut reads_results = false;
+        let lineage = Lineage::of(&rule.query, &mut |selector| {
+            self.of_selector(selector).inspect(|_| reads_results = true)
+        });
+        // Such a rule fails whenever it is evaluated.
+        let lineage = lineage.unwrap_or_default();
+        let own_labels = rule.labels.keys().map(String::as_str).chain([ALERT_NAME, ALERT_STATE]);
+        RuleLineage { lineage: lineage.without_labels(own_labels), reads_results }
+    }
+}

@@ -1,0 +1,93 @@
+//! Brings the alerts of a rule in line with what its late data shows (decision 0111).
+
+use std::collections::BTreeMap;
+
+use tributary_model::rfc3339;
+
+use super::alert::{Alert, AlertPhase, LATE_EDGES};
+use super::state::RuleState;
+use crate::duration::format_duration;
+
+/// The label of an alert that had ended before its data arrived. It has the time at which the alert
+/// would have fired, so that an Alertmanager takes each for a new one.
+const PAST: &str = "past";
+/// An Alertmanager drops an alert that has ended before it was sent to a receiver. So a past alert
+/// fires for this long, which is twice the default `group_interval`.
+const PAST_FIRES_FOR_MS: i64 = 10 * 60_000;
+/// The most past alerts that a rule has at a time.
+const MAX_PAST_ALERTS: usize = 1000;
+
+/// What a rule has found when it was evaluated again for the past.
+#[derive(Debug, Default)]
+pub(crate) struct Correction {
+    /// The resolved alerts that have not fired at their time.
+    pub(crate) past: Vec<Alert>,
+    /// `None` until the evaluation has reached the present.
+    pub(crate) present: Option<PresentAlerts>,
+}
+
+#[derive(Debug)]
+pub(crate) struct PresentAlerts {
+    /// The time of the last evaluation, by which alerts go.
+    pub(crate) time_ms: i64,
+    /// The pending and firing alerts, each with whether it has fired at its time.
+    pub(crate) active: Vec<(Alert, bool)>,
+}
+
+impl Correction {
+    pub(crate) fn apply(self, state: &mut RuleState, now_ms: i64) {
+        if let Some(present) = self.present {
+            present.apply(&mut state.alerts, now_ms);
+        }
+        let known = state.alerts.iter().filter(|alert| alert.labels.get(PAST).is_some()).count();
+        let past = self.past.into_iter().filter_map(|alert| as_past(alert, now_ms));
+        state.alerts.extend(past.take(MAX_PAST_ALERTS.saturating_sub(known)));
+        state.alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
+        // A new evaluator may repeat a correction.
+        state.alerts.dedup_by(|a, b| a.labels == b.labels && a.labels.get(PAST).is_some());
+    }
+}
+
+impl PresentAlerts {
+    fn apply(self, alerts: &mut Vec<Alert>, now_ms: i64) {
+        let by_labels = self.active.into_iter().map(|active| (active.0.labels.clone(), active));
+        let mut correct = BTreeMap::from_iter(by_labels);
+        for alert in alerts.iter_mut().filter(|alert| alert.state().is_some()) {
+            match (correct.remove(&alert.labels), alert.phase) {
+                (Some((correct, _)), phase) => {
+                    alert.active_ms = alert.active_ms.min(correct.active_ms);
+                    if phase == AlertPhase::Pending {
+                        alert.phase = correct.phase;
+                    }
+                }
+                // The alert is held for an edge that is still late, but has sent its end.
+                (None, AlertPhase::Firing { fired_ms })
+                    if fired_ms <= self.time_ms && alert.annotations.get(LATE_EDGES).is_some() =>
+                {
+                    alert.phase = AlertPhase::Resolved { fired_ms, resolved_ms: now_ms };
+                    alert.sent_ms = None;
+                }
+                (None, _) => {}
+            }
+        }
+        let missed = correct.into_values().filter(|(_, has_fired)| !has_fired);
+        alerts.extend(missed.map(|(alert, _)| alert));
+    }
+}
+
+fn as_past(mut alert: Alert, now_ms: i64) -> Option<Alert> {
+    let AlertPhase::Resolved { fired_ms, resolved_ms } = alert.phase else { return None };
+    let [from, until] = [fired_ms, resolved_ms].map(rfc3339::format);
+    let lasted = format_duration(resolved_ms - fired_ms);
+    let explanation = format!(
+        "This is over. It lasted for {lasted}, from {from} to {until}, and its data has arrived late."
+    );
+    alert.labels.set(PAST, from);
+    alert.annotations.set(PAST, explanation);
+    // Many receivers show nothing but the summary.
+    if let Some(summary) = alert.annotations.remove("summary") {
+        alert.annotations.set("summary", format!("[Ended at {until}] {summary}"));
+    }
+    alert.phase = AlertPhase::Resolved { fired_ms, resolved_ms: now_ms + PAST_FIRES_FOR_MS };
+    Some(alert)
+}

@@ -1,0 +1,71 @@
+//! The data that a rule lacks, and what that means for its alerts (decision 0110).
+
+use std::collections::BTreeSet;
+
+use tributary_model::Labels;
+use tributary_query::Source;
+use tributary_query::span_series::FedSeries;
+use tributary_runtime::DAY_MS;
+
+use super::alert::Alert;
+
+/// For how long after its watermark a late edge keeps alerts from firing and from being resolved.
+const EDGE_HOLD_MS: i64 = DAY_MS;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MissingData {
+    /// The late edges that feed the rule.
+    pub(crate) edges: Vec<LateEdge>,
+    /// Whether all alerts stay as they are if the rule no longer finds them.
+    pub(crate) holds_alerts: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct LateEdge {
+    pub(crate) name: String,
+    /// The first time for which data is missing.
+    pub(crate) watermark_ms: i64,
+    /// The sources of the rule, each with the series of this edge that it may read.
+    pub(crate) fed: Vec<(Source, FedSeries)>,
+}
+
+impl MissingData {
+    /// The names of the edges that are missing at a timestamp. With `alert`, only of those that feed
+    /// an alert with these labels.
+    pub(super) fn edge_names(&self, time_ms: i64, alert: Option<&Labels>) -> Vec<String> {
+        let feeds =
+            |edge: &&LateEdge| alert.is_none_or(|alert| edge.sources(alert).next().is_some());
+        let edges = self.edges.iter().filter(|edge| edge.watermark_ms <= time_ms).filter(feeds);
+        BTreeSet::from_iter(edges.map(|edge| edge.name.clone())).into_iter().collect()
+    }
+
+    /// Whether the rule may find an alert merely because an edge is missing.
+    pub(super) fn may_cause(&self, alert: &Labels, time_ms: i64) -> bool {
+        self.holding(time_ms).any(|edge| edge.sources(alert).any(|source| source.can_mislead))
+    }
+
+    /// Whether an alert that the rule no longer finds stays as it is. One that began over
+    /// `margin_ms` after an edge's last data has not come from that edge.
+    pub(super) fn holds(&self, alert: &Alert, time_ms: i64, margin_ms: i64) -> bool {
+        let may_come_from = |edge: &LateEdge| {
+            alert.active_ms < edge.watermark_ms.saturating_add(margin_ms)
+                && edge.sources(&alert.labels).next().is_some()
+        };
+        self.holds_alerts || (alert.is_firing() && self.holding(time_ms).any(may_come_from))
+    }
+
+    fn holding(&self, time_ms: i64) -> impl Iterator<Item = &LateEdge> {
+        let period = time_ms - EDGE_HOLD_MS..=time_ms;
+        self.edges.iter().filter(move |edge| period.contains(&edge.watermark_ms))
+    }
+}
+
+impl LateEdge {
+    /// The sources through which the edge may feed an alert.
+    fn sources<'a>(&'a self, alert: &'a Labels) -> impl Iterator<Item = &'a Source> {
+        let fed = self.fed.iter().filter(|(source, series)| {
+            source.shared_labels(alert).all(|(name, value)| series.may_have(name, value))
+        });
+        fed.map(|(source, _)| source)
+    }
+}

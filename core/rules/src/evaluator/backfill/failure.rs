@@ -1,0 +1,60 @@
+//! Why a backfill does not fill in a rule.
+
+use thiserror::Error;
+use tributary_query::Error as QueryError;
+use tributary_query::source::SourceError;
+
+use crate::evaluation::EvaluationError;
+use crate::evaluator::role::{Deposed, WriteError};
+
+#[derive(Debug, Error)]
+pub(super) enum Failure {
+    #[error("this core no longer evaluates the rules")]
+    Deposed,
+    /// A smaller chunk may succeed.
+    #[error(transparent)]
+    TooLarge(QueryError),
+    #[error(transparent)]
+    Evaluation(#[from] EvaluationError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error("it reads {0}, which failed")]
+    InputFailed(String),
+    #[error("the rule reads its own results, so its timestamps cannot be computed together")]
+    ReadsItself,
+    #[error("the rule group was deleted")]
+    GroupDeleted,
+    #[error("the data is still incomplete, because {0}: repeat the backfill later")]
+    Incomplete(String),
+}
+
+impl Failure {
+    /// Whether the same chunk may succeed once the cluster has recovered.
+    pub(super) fn is_transient(&self) -> bool {
+        match self {
+            Failure::Incomplete(_) => true,
+            Failure::Write(WriteError::Shard(error)) => error.is_retryable(),
+            Failure::Evaluation(EvaluationError::Query(QueryError::Source(error))) => {
+                matches!(error, SourceError::Store(_) | SourceError::Lost(_))
+            }
+            _ => false,
+        }
+    }
+}
+
+impl From<Deposed> for Failure {
+    fn from(_: Deposed) -> Self {
+        Failure::Deposed
+    }
+}
+
+impl From<QueryError> for Failure {
+    fn from(error: QueryError) -> Self {
+        match error {
+            QueryError::Timeout
+            | QueryError::TooManySamples { .. }
+            | QueryError::Source(SourceError::TooMuch(_)) => Failure::TooLarge(error),
+            other => EvaluationError::Query(other).into(),
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Carries out backfills: one rule after the other, each in chunks of many timestamps, which one
+//! range query computes.
+//!
+//! A chunk is compared with what is stored. Only series with other values are deleted in its range,
+//! and only missing samples are written. So a chunk can be repeated, and a new evaluator continues
+//! with the one that was saved last.
+
+mod failure;
+mod replay;
+mod rule_fill;
+mod samples;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tracing::info;
+use tributary_metadata::MetadataCommand;
+use tributary_model::Tenant;
+use tributary_query::Steps;
+use tributary_runtime::DAY_MS;
+
+use self::failure::Failure;
+use self::rule_fill::RuleFill;
+use super::context::{Context, POLL_INTERVAL};
+use super::outages::{self, Healer};
+use super::role::Deposed;
+use crate::cluster::backfill::Backfill;
+use crate::cluster::document::{Kind, pack, unpack};
+use crate::cluster::scheduled_group::ScheduledGroup;
+use crate::definition::Rule;
+
+/// The timestamps of the first chunk, and of the largest. Chunks grow while they are small and
+/// quick.
+const FIRST_STEPS: i64 = 64;
+const MAX_STEPS: i64 = 8192;
+const SMALL_CHUNK_POINTS: usize = 200_000;
+const QUICK_CHUNK: Duration = Duration::from_secs(1);
+/// The least time between two saves of the progress.
+const SAVE_EVERY: Duration = Duration::from_secs(1);
+/// Nobody repeats a healing, so it tries again so often while the cluster has a fault.
+const HEALING_RETRIES: u32 = 120;
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
+/// How long a backfill is listed after it was ordered, if it has finished.
+const LISTED_MS: i64 = 7 * DAY_MS;
+/// The errors that a backfill keeps.
+const MAX_ERRORS: usize = 20;
+
+/// Carries out the backfills under one kind of keys.
+pub(super) async fn run(context: Arc<Context>, kind: Kind) -> Result<(), Deposed> {
+    context.role.fence_shards().await;
+    let mut healer = Healer::default();
+    loop {
+        let book = context.rules.cluster.rule_states();
+        let all = kind
+            .all(&book.states)
+            .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)));
+        let needs_work = |(_, order): &(_, Backfill)| {
+            !order.is_finished || order.ordered_ms < context.now_ms() - LISTED_MS
+        };
+        match all.filter(needs_work).min_by_key(|(_, order)| order.ordered_ms) {
+            Some((tenant, order)) if order.is_finished => {
+                context.role.save([(order.key(&tenant), None)].into()).await?;
+            }
+            Some((tenant, order)) => {
+                // The order may have reached this core before the rule file that it names. A
+                // barrier is never refused.
+                let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
+                let saved = Instant::now();
+                Box::pin(BackfillTask { context: &context, tenant, order, saved }.run()).await?;
+            }
+            None => {
+                if kind == Kind::Healing {
+                    healer.order(&context).await?;
+                }
+                sleep(4 * POLL_INTERVAL).await;
+            }
+        }
+    }
+}
+
+struct BackfillTask<'a> {
+    context: &'a Context,
+    tenant: Tenant,
+    order: Backfill,
+    /// When the progress was last saved.
+    saved: Instant,
+}
+
+impl BackfillTask<'_> {
+    async fn run(mut self) -> Result<(), Deposed> {
+        let context = self.context;
+        let catalogue = context.rules.catalogue();
+        let groups = catalogue.in_order_of_inputs(&self.tenant);
+        let rules =
+            groups.iter().flat_map(|of| self.rules_of(of).into_iter().map(|rule| (&***of, rule)));
+        let rules = Vec::from_iter(rules);
+        let all = Vec::from_iter(groups.iter().flat_map(|group| &group.group.rules));
+        let mut failed = Vec::<&Rule>::new();
+        for (number, &(scheduled, rule)) in rules.iter().enumerate() {
+            let id = scheduled.id_of(rule);
+            if self.order.done.contains(&id) {
+                continue;
+            }
+            let is_namesake =
+                |other: &&Rule| other.name == rule.name && !std::ptr::eq(*other, rule);
+            let fill = RuleFill {
+                context,
+                scheduled,
+                rule,
+                namesakes: all.iter().copied().filter(is_namesake).collect(),
+                heals: self.order.heals(),
+                oversized: Default::default(),
+                replay: Default::default(),
+            };
+            let outcome = match failed.iter().find(|failed| rule.reads(failed)) {
+                Some(input) => Err(Failure::InputFailed(input.name.clone())),
+                None if rule.reads(rule) => Err(Failure::ReadsItself),
+                None => self.fill(fill, (number, rules.len())).await,
+            };
+            match outcome {
+                Ok(()) => drop(self.order.done.insert(id)),
+                Err(Failure::Deposed) => return Err(Deposed),
+                Err(error) => {
+                    self.add_error(rule, &error);
+                    failed.push(rule);
+                }
+            }
+        }
+        self.order.is_finished = true;
+        self.order.permille = 1000;
+        info!(tenant = %self.tenant, rules = rules.len(), errors = ?self.order.errors, "a backfill has finished");
+        self.save().await
+    }
+
+    /// The rules of a rule group that the backfill computes.
+    fn rules_of<'a>(&self, scheduled: &'a ScheduledGroup) -> Vec<&'a Rule> {
+        if !self.order.heals() {
+            return self.order.filter.rules(scheduled).collect();
+        }
+        let edges = outages::as_watermarks(self.context, &self.order.outages);
+        let is_fed = |rule: &&Rule| {
+            edges.iter().any(|edge| outages::feeds(self.context, edge, scheduled, rule))
+        };
+        scheduled.group.rules.iter().filter(is_fed).collect()
+    }
+
+    /// Fills in one rule, which is at this position among those of the backfill.
+    async fn fill(
+        &mut self,
+        mut fill: RuleFill<'_>,
+        (number, of): (usize, usize),
+    ) -> Result<(), Failure> {
+        let RuleFill { scheduled, rule, .. } = fill;
+        let id = scheduled.id_of(rule);
+        let step = scheduled.group.interval_ms;
+        let first_ms = scheduled.group.timestamp_at(self.order.from_ms - 1) + step;
+        let last_ms = self.await_last_timestamp(scheduled).await?;
+        let position =
+            self.order.position.filter(|(known, _)| *known == id && rule.alerting.is_none());
+        let mut start = position.map_or(first_ms, |(_, next_ms)| next_ms);
+        let mut steps = FIRST_STEPS;
+        let mut retries = if self.order.heals() { HEALING_RETRIES } else { 0 };
+        while start <= last_ms {
+            let began = Instant::now();
+            let chunk = Steps { start, end: last_ms.min(start + (steps - 1) * step), step };
+            match fill.fill(chunk, chunk.end == last_ms).await {
+                Err(Failure::TooLarge(_)) if steps > 1 => steps /= 2,
+                Err(failure) if failure.is_transient() && retries > 0 => {
+                    retries -= 1;
+                    sleep(RETRY_BACKOFF).await;
+                }
+                Err(failure) => return Err(failure),
+                Ok(points) => {
+                    if points < SMALL_CHUNK_POINTS && began.elapsed() < QUICK_CHUNK {
+                        steps = MAX_STEPS.min(2 * steps);
+                    }
+                    start = chunk.end + step;
+                    let share = (start - first_ms) as f64 / (last_ms + step - first_ms) as f64;
+                    self.order.permille = (1000.0 * (number as f64 + share) / of as f64) as u32;
+                    self.order.position = Some((id, start));
+                    if self.saved.elapsed() >= SAVE_EVERY {
+                        self.save().await?;
+                    }
+                }
+            }
+        }
+        fill.oversized.into_error().iter().for_each(|error| self.add_error(rule, error));
+        Ok(())
+    }
+
+    /// Returns the last timestamp to fill in, once the task of the rule group has passed it. So the
+    /// two do not write the same samples at once.
+    async fn await_last_timestamp(&self, scheduled: &ScheduledGroup) -> Result<i64, Failure> {
+        let Backfill { to_ms, ordered_ms, .. } = self.order;
+        let group = &scheduled.group;
+        let ordered_to_ms = group.timestamp_at(to_ms.min(ordered_ms - group.query_offset_ms));
+        let mut last_ms = Some(ordered_to_ms).filter(|_| !self.order.heals());
+        while self.context.rules.catalogue().get(&scheduled.key).is_some() {
+            if let Some(position) = self.context.positions.borrow().get(&scheduled.key) {
+                // Later evaluations read inputs that are healed.
+                let last_ms = *last_ms.get_or_insert(position.begun_ms);
+                if position.until_ms >= last_ms {
+                    return Ok(last_ms);
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Err(Failure::GroupDeleted)
+    }
+
+    fn add_error(&mut self, rule: &Rule, error: &dyn std::error::Error) {
+        self.order.errors.push(format!("{}: {error}", rule.name));
+        self.order.errors.truncate(MAX_ERRORS);
+    }
+
+    async fn save(&mut self) -> Result<(), Deposed> {
+        self.saved = Instant::now();
+        let order = (self.order.key(&self.tenant), Some(pack(&self.order)));
+        self.context.role.save([order].into()).await
+    }
+}

@@ -1,0 +1,124 @@
+//! Takes the alerts of a rule through the past, and finds those that have not fired at their time.
+//! The stored series `ALERTS` tell which have.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::task::yield_now;
+use tributary_model::{Labels, METRIC_NAME};
+use tributary_query::{RangeSeries, Sample, Steps};
+
+use super::samples::Samples;
+use crate::definition::{ALERTS_FOR_STATE, Alerting, Rule};
+use crate::evaluation::{Alert, EvaluationError, Inputs, PresentAlerts, Results, is_stale};
+
+/// The alerts of a rule from one chunk to the next.
+#[derive(Clone, Default)]
+pub(super) struct Replay {
+    /// The pending and firing alerts. `None` before the first chunk.
+    alerts: Option<Vec<Alert>>,
+    /// Those of them that have fired at their time.
+    fired: BTreeSet<Labels>,
+}
+
+/// All that the replay of one chunk reads. The time in `inputs` does not matter.
+pub(super) struct Chunk<'a> {
+    pub(super) rule: &'a Rule,
+    pub(super) alerting: &'a Alerting,
+    pub(super) inputs: Inputs<'a>,
+    /// They begin with the timestamp before the chunk, as `found` and `stored` do.
+    pub(super) steps: Steps,
+    pub(super) found: &'a [RangeSeries],
+    pub(super) stored: &'a Samples,
+    /// Whether another rule may write a series.
+    pub(super) is_shared: &'a (dyn Fn(&Labels) -> bool + Sync),
+}
+
+impl Replay {
+    /// Returns the samples of the alerts, and those alerts that have ended without having fired.
+    pub(super) async fn run(
+        &mut self,
+        chunk: &Chunk<'_>,
+    ) -> Result<(Samples, Vec<Alert>), EvaluationError> {
+        let Steps { start, end, step } = chunk.steps;
+        let found = chunk.found_by_time();
+        let advance = async |alerts: &mut Vec<Alert>, time_ms| {
+            let sample =
+                |&(labels, value): &(&Labels, _)| Sample::float(labels.clone(), time_ms, value);
+            let found = Vec::from_iter(found.get(&time_ms).into_iter().flatten().map(sample));
+            let inputs = Inputs { time_ms, ..chunk.inputs };
+            inputs
+                .advance_alerts(chunk.rule, chunk.alerting, &found, alerts, &Results::default())
+                .await
+        };
+        let mut alerts = match self.alerts.take() {
+            Some(alerts) => alerts,
+            None => {
+                let mut found = Vec::new();
+                advance(&mut found, start).await?;
+                chunk.first_alerts(&found)
+            }
+        };
+        let mut samples = Samples::new();
+        let mut missed = Vec::new();
+        for time_ms in (start..=end).step_by(step as usize) {
+            if time_ms > start {
+                advance(&mut alerts, time_ms).await?;
+            }
+            let ended = alerts.extract_if(.., |alert| alert.state().is_none());
+            missed.extend(ended.filter(|alert| !self.fired.remove(&alert.labels)));
+            for alert in &alerts {
+                let own = alert.samples();
+                if alert.is_firing() && chunk.stored_value(&own[0].0, time_ms).is_some() {
+                    self.fired.insert(alert.labels.clone());
+                }
+                for (labels, value) in own {
+                    samples.entry(labels).or_default().insert(time_ms, value.into());
+                }
+            }
+            yield_now().await;
+        }
+        self.alerts = Some(alerts);
+        Ok((samples, missed))
+    }
+
+    /// `time_ms` is that of the last evaluation.
+    pub(super) fn present(&self, time_ms: i64) -> PresentAlerts {
+        let alerts = self.alerts.iter().flatten();
+        let active = alerts.map(|alert| (alert.clone(), self.fired.contains(&alert.labels)));
+        PresentAlerts { time_ms, active: active.collect() }
+    }
+}
+
+impl Chunk<'_> {
+    fn found_by_time(&self) -> BTreeMap<i64, Vec<(&Labels, f64)>> {
+        let mut by_time = BTreeMap::<_, Vec<_>>::new();
+        for series in self.found {
+            let histograms = series.histograms.iter().map(|(time_ms, _)| (*time_ms, f64::NAN));
+            for (time_ms, value) in series.points.iter().copied().chain(histograms) {
+                by_time.entry(time_ms).or_default().push((&series.labels, value));
+            }
+        }
+        by_time
+    }
+
+    /// The alerts that were stored for the first timestamp. `found` are those that the rule finds
+    /// there.
+    fn first_alerts(&self, found: &[Alert]) -> Vec<Alert> {
+        let time_ms = self.steps.start;
+        let now_ms = time_ms + self.inputs.group.query_offset_ms;
+        let found = BTreeSet::from_iter(found.iter().map(|alert| &alert.labels));
+        let states =
+            self.stored.keys().filter(|labels| labels.get(METRIC_NAME) == Some(ALERTS_FOR_STATE));
+        let alerts = states.filter_map(|labels| {
+            let value = self.stored_value(labels, time_ms)?;
+            let alert = Alert::from_sample(labels.clone(), value, self.alerting, now_ms);
+            (found.contains(&alert.labels) || !(self.is_shared)(labels)).then_some(alert)
+        });
+        alerts.collect()
+    }
+
+    fn stored_value(&self, labels: &Labels, time_ms: i64) -> Option<f64> {
+        let value = self.stored.get(labels)?.get(&time_ms)?;
+        (!is_stale(value)).then(|| value.float())
+    }
+}

@@ -1,0 +1,197 @@
+//! Fills in the chunks of one rule.
+
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+use tributary_model::{Labels, METRIC_NAME, SeriesId};
+use tributary_query::source::{Selection, SeriesSource};
+use tributary_query::{Error, Steps, Value};
+use tributary_store::{MatchOp, Matcher, TimeRange};
+
+use super::failure::Failure;
+use super::replay::{Chunk, Replay};
+use super::samples::{self, Samples};
+use crate::cluster::backfill::Backfill;
+use crate::cluster::scheduled_group::ScheduledGroup;
+use crate::definition::{ALERT_STATE, ALERTS_FOR_STATE, Rule};
+use crate::evaluation::{Correction, Gap, Inputs, Oversized, Points};
+use crate::evaluator::context::{Context, POLL_INTERVAL};
+use crate::evaluator::outages;
+use crate::evaluator::readiness::{Absent, Waiting};
+
+pub(super) struct RuleFill<'a> {
+    pub(super) context: &'a Context,
+    pub(super) scheduled: &'a ScheduledGroup,
+    pub(super) rule: &'a Rule,
+    /// The other rules with the same name.
+    pub(super) namesakes: Vec<&'a Rule>,
+    /// Whether the backfill heals an outage.
+    pub(super) heals: bool,
+    pub(super) oversized: Oversized,
+    pub(super) replay: Replay,
+}
+
+impl RuleFill<'_> {
+    /// Returns the number of points in the chunk. After an error, it can be repeated.
+    pub(super) async fn fill(&mut self, chunk: Steps, is_last: bool) -> Result<usize, Failure> {
+        let RuleFill { context, scheduled, rule, .. } = *self;
+        let absent = self.await_data(chunk.end).await?;
+        // The timestamp before shows which series end at the first one.
+        let steps = Steps { start: chunk.start - chunk.step, ..chunk };
+        let querier = context.querier(&scheduled.tenant, &absent, "backfill".into());
+        let Value::Matrix(found) = querier.range(&rule.query, steps).await?.value else {
+            unreachable!("a range query returns a matrix")
+        };
+        // A shard may have failed during the query.
+        self.await_data(chunk.end).await?;
+        let stored = self.read_stored(steps).await?;
+        let mut replay = self.replay.clone();
+        let mut wanted = match &rule.alerting {
+            None => samples::recorded(rule, found)?,
+            Some(alerting) => {
+                // The running backfill has healed the inputs of this rule.
+                let missing = outages::missing_data(
+                    context,
+                    scheduled,
+                    [rule],
+                    &absent.edges,
+                    &Backfill::default(),
+                );
+                let inputs = Inputs {
+                    group: &scheduled.group,
+                    time_ms: chunk.end,
+                    querier: &querier,
+                    external: &context.rules.options.external,
+                    missing: &missing,
+                };
+                let now_ms = inputs.now_ms();
+                let is_shared = &|labels: &Labels| self.is_shared(labels);
+                let (found, stored) = (&found[..], &stored);
+                let chunk = Chunk { rule, alerting, inputs, steps, found, stored, is_shared };
+                let (samples, past) = replay.run(&chunk).await?;
+                // Once the samples are written, the alerts seem to have fired.
+                self.correct(Correction { past, present: is_last.then(|| replay.present(now_ms)) })
+                    .await?;
+                samples
+            }
+        };
+        for (labels, points) in &mut wanted {
+            samples::finish(points, chunk);
+            points.retain(|_, value| self.oversized.admits(labels, value));
+        }
+        let points = wanted.values().map(Points::len).sum();
+        self.write(wanted, stored, chunk).await?;
+        self.replay = replay;
+        Ok(points)
+    }
+
+    /// Waits for the edges that are about to send the data up to a time. Fails if the chunk must not
+    /// be written.
+    async fn await_data(&self, time_ms: i64) -> Result<Absent, Failure> {
+        let RuleFill { context, scheduled, rule, .. } = *self;
+        let mut rules = scheduled.group.rules.iter().zip(&scheduled.reads_spans);
+        let reads_spans = rules.any(|(other, reads)| other.id == rule.id && *reads);
+        let is_fed_by = |edge: &_| outages::feeds(context, edge, scheduled, rule);
+        let absent = loop {
+            if context.rules.catalogue().get(&scheduled.key).is_none() {
+                return Err(Failure::GroupDeleted);
+            }
+            let freshness = context.freshness().await;
+            let absent = Absent::at(
+                &Waiting {
+                    time_ms,
+                    waited_ms: i64::MAX,
+                    reads_spans,
+                    follows_downtime: false,
+                    is_fed_by: &is_fed_by,
+                },
+                &freshness,
+            );
+            match absent {
+                Some(absent) => break absent,
+                None => sleep(POLL_INTERVAL).await,
+            }
+        };
+        if absent.lacks_shards {
+            return Err(Failure::Incomplete(Gap::LACKS_SHARDS.into()));
+        }
+        // Each outage has a healing of its own, which must not wait for another edge.
+        match absent.edges.iter().find(|edge| !self.heals && is_fed_by(edge)) {
+            Some(edge) => Err(Failure::Incomplete(format!("the edge {} is late", edge.name))),
+            None => Ok(absent),
+        }
+    }
+
+    /// The series that the rule may have written.
+    async fn read_stored(&self, steps: Steps) -> Result<Samples, Failure> {
+        let RuleFill { context, scheduled: ScheduledGroup { tenant, .. }, rule, .. } = *self;
+        let mut stored = Samples::new();
+        for metric in rule.metrics() {
+            let labels = rule.fixed_labels().chain([(METRIC_NAME, metric)]);
+            let matcher = |(name, value)| {
+                Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
+            };
+            let matchers = labels.map(matcher).collect();
+            let selection = Selection {
+                tenant: tenant.clone(),
+                matchers,
+                start: steps.start - 1,
+                end: steps.end,
+            };
+            let found = context.read(tenant, &rule.name, context.source.select(&selection)).await;
+            for series in found.map_err(Error::from)?.series {
+                let points = series.points().collect();
+                stored.insert(series.labels, points);
+            }
+        }
+        Ok(stored)
+    }
+
+    /// Hands a correction to the task of the rule group, and waits until that has saved it.
+    async fn correct(&self, correction: Correction) -> Result<(), Failure> {
+        let positions = &self.context.positions;
+        let task = positions.borrow().get(&self.scheduled.key).map(|own| own.corrections.clone());
+        let (saved, is_saved) = oneshot::channel();
+        let task = task.ok_or(Failure::GroupDeleted)?;
+        task.send((self.rule.id, correction, saved)).await.map_err(|_| Failure::GroupDeleted)?;
+        is_saved.await.map_err(|_| Failure::GroupDeleted)
+    }
+
+    async fn write(
+        &self,
+        mut wanted: Samples,
+        stored: Samples,
+        chunk: Steps,
+    ) -> Result<(), Failure> {
+        let RuleFill { context, scheduled, .. } = *self;
+        let tenant = &scheduled.tenant;
+        let gaps = context.rules.saved_state(scheduled).unwrap_or_default().gaps;
+        let mut replaced = Vec::new();
+        for (labels, mut old) in stored {
+            old.retain(|time_ms, _| *time_ms >= chunk.start);
+            let is_own = !self.is_shared(&labels) || self.has_alert_of(&labels, &wanted);
+            // Elsewhere, the data from which a value was recorded may have expired since.
+            let may_vanish = |time_ms| {
+                let has_time = |gap: &Gap| (gap.from_ms..=gap.to_ms).contains(&time_ms);
+                is_own && (self.heals || gaps.iter().any(has_time))
+            };
+            let id = SeriesId::of(tenant, &labels);
+            let wanted = wanted.entry(labels).or_default();
+            replaced.extend(samples::reconcile(wanted, &old, may_vanish, chunk.step).then_some(id));
+        }
+        let range = TimeRange { from_ms: chunk.start - 1, to_ms: chunk.end };
+        context.role.delete(tenant, &replaced, range, context.now_ms()).await??;
+        Ok(context.role.store(tenant, wanted.iter(), i64::MIN).await??)
+    }
+
+    fn is_shared(&self, series: &Labels) -> bool {
+        self.namesakes.iter().any(|other| other.may_write(series))
+    }
+
+    /// Whether the rule has found the alert to which a series belongs.
+    fn has_alert_of(&self, series: &Labels, wanted: &Samples) -> bool {
+        let mut labels = series.clone();
+        labels.set(METRIC_NAME, ALERTS_FOR_STATE);
+        labels.remove(ALERT_STATE);
+        self.rule.alerting.is_some() && wanted.get(&labels).is_some_and(|points| !points.is_empty())
+    }
+}

@@ -1,0 +1,126 @@
+//! Notes the outages of edges between the timestamps of rules, and tells each tenant which of its
+//! sites are cut off.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tributary_model::{Feed, Labels, SeriesKind, Tenant, rfc3339};
+use tributary_query::span_series::EdgeWatermark;
+
+use crate::definition::ALERT_NAME;
+use crate::evaluator::context::Context;
+use crate::evaluator::notification::{Notification, RESEND_MS, VALID_MS, with_tenant};
+use crate::evaluator::readiness::{PATIENCE_MS, late_edges};
+use crate::evaluator::role::{Deposed, RoleCheck};
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// The lag of an edge at which its tenants are told. A restart of its machine takes less.
+const CUT_OFF_MS: i64 = 2 * 60_000;
+/// The most services or jobs that an alert names.
+const MAX_NAMES: usize = 50;
+
+/// The alerts that fire, by their tenant and region, each with the time at which it was last sent.
+type Sent = BTreeMap<(Tenant, String), (Notification, i64)>;
+
+pub(in crate::evaluator) async fn watch_edges(context: Arc<Context>) -> Result<(), Deposed> {
+    let role: Arc<dyn RoleCheck> = Arc::new(context.role.clone());
+    let mut sent = Sent::new();
+    loop {
+        sleep(LOOK_EVERY).await;
+        let freshness = context.freshness().await;
+        let now_ms = context.now_ms();
+        let mut late = Vec::from_iter(late_edges(&freshness).cloned());
+        super::note(&context, &late, now_ms).await?;
+        // All edges seem late just after the cluster was down, and while a shard is.
+        if now_ms - context.began_ms >= PATIENCE_MS && freshness.has_all_shards {
+            late.retain(|edge| (0..now_ms - CUT_OFF_MS).contains(&edge.watermark_ms));
+            let due = take_due(&mut sent, alerts(&context, &late), now_ms);
+            context.alertmanagers.notify(&role, &due);
+        }
+    }
+}
+
+fn alerts(
+    context: &Context,
+    cut_off: &[EdgeWatermark],
+) -> BTreeMap<(Tenant, String), Notification> {
+    let metadata = context.rules.cluster.metadata();
+    let catalogue = context.catalogue.borrow().clone();
+    let mut sites = BTreeMap::<_, Vec<_>>::new();
+    // The tenants of an edge of release 0.1.0 are not known.
+    for edge in cut_off.iter().filter(|edge| edge.feed.max_lag_ms.is_some()) {
+        let Some(member) = metadata.edges.get(&edge.edge.to_string()) else { continue };
+        for tenant in catalogue.tenants().filter(|tenant| edge.feed.includes(tenant)) {
+            sites.entry((tenant.clone(), member.region.clone())).or_default().push(edge);
+        }
+    }
+    let alerts = sites.into_iter().map(|(site, edges)| {
+        let alert = alert(&site.0, &site.1, &edges, &context.rules.options.naming.calls);
+        (site, alert)
+    });
+    alerts.collect()
+}
+
+fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -> Notification {
+    let names = |kind, label| {
+        let series = edges.iter().flat_map(|edge| edge.feed.series(tenant, kind));
+        let values = series.map(|series| series.get(label)).collect::<Option<Vec<_>>>();
+        values.map_or("too many to list".into(), |values| list(values.into_iter().flatten()))
+    };
+    let since_ms = edges.iter().map(|edge| edge.watermark_ms).min().unwrap_or_default();
+    let since = rfc3339::format(since_ms);
+    let edge_names = list(edges.iter().map(|edge| &edge.name));
+    let labels = [(ALERT_NAME, "TributarySiteCutOff"), ("severity", "warning"), ("region", region)];
+    let annotations = [
+        ("summary", format!("No data has arrived from {edge_names} since {since}.")),
+        (
+            "description",
+            "The cores do not watch its services and jobs: their alerts neither fire nor resolve. \
+             When the data arrives, the rules are evaluated again for this period."
+                .into(),
+        ),
+        ("edges", edge_names),
+        ("services", names(SeriesKind::Spans, Feed::SERVICE)),
+        ("jobs", names(SeriesKind::Samples, "job")),
+    ];
+    Notification {
+        tenant: tenant.clone(),
+        labels: with_tenant(Labels::from_pairs(labels), tenant, |_| false),
+        annotations: Labels::from_pairs(annotations),
+        starts_ms: since_ms + CUT_OFF_MS,
+        ends_ms: 0,
+        query: format!("sum by (region) (rate({calls}[1m]))"),
+    }
+}
+
+fn list<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    let names = BTreeSet::from_iter(names.map(String::as_str).filter(|name| !name.is_empty()));
+    let listed = Vec::from_iter(names.iter().copied().take(MAX_NAMES)).join(", ");
+    match names.len().saturating_sub(MAX_NAMES) {
+        0 => listed,
+        more => format!("{listed} and {more} more"),
+    }
+}
+
+/// Returns the alerts that are new, have to be repeated or have ended, and notes that they are sent.
+fn take_due(
+    sent: &mut Sent,
+    firing: BTreeMap<(Tenant, String), Notification>,
+    now_ms: i64,
+) -> Vec<Notification> {
+    let ended = sent.extract_if(.., |site, _| !firing.contains_key(site));
+    let ended = ended.map(|(_, (alert, _))| Notification { ends_ms: now_ms, ..alert });
+    let mut due = Vec::from_iter(ended);
+    for (site, alert) in firing {
+        let known = sent.get(&site);
+        if known.is_none_or(|(_, sent_ms)| !(0..RESEND_MS).contains(&(now_ms - sent_ms))) {
+            let starts_ms = known.map_or(alert.starts_ms, |(known, _)| known.starts_ms);
+            let alert = Notification { starts_ms, ends_ms: now_ms + VALID_MS, ..alert };
+            sent.insert(site, (alert.clone(), now_ms));
+            due.push(alert);
+        }
+    }
+    due
+}

@@ -1,0 +1,92 @@
+//! Which rules lack the data of which edges.
+
+use std::collections::BTreeMap;
+
+use tributary_query::span_series::EdgeWatermark;
+
+use crate::cluster::backfill::{Backfill, Outages};
+use crate::cluster::document::unpack;
+use crate::cluster::scheduled_group::ScheduledGroup;
+use crate::definition::Rule;
+use crate::evaluation::{LateEdge, MissingData};
+use crate::evaluator::context::{Context, OUTAGES};
+
+/// Whether an edge feeds a rule.
+pub(in crate::evaluator) fn feeds(
+    context: &Context,
+    edge: &EdgeWatermark,
+    scheduled: &ScheduledGroup,
+    rule: &Rule,
+) -> bool {
+    late_edge(context, edge, scheduled, rule).is_some()
+}
+
+/// Returns the data that each of some rules lacks, by the rule's id. The results of other rules
+/// lack an edge not only while it is late, but until they are healed.
+pub(in crate::evaluator) fn missing_data<'a>(
+    context: &Context,
+    scheduled: &ScheduledGroup,
+    rules: impl IntoIterator<Item = &'a Rule>,
+    late: &[EdgeWatermark],
+    healing: &Backfill,
+) -> BTreeMap<u64, MissingData> {
+    let unhealed = unhealed(context, healing);
+    let catalogue = context.catalogue.borrow().clone();
+    let lineages = || catalogue.lineages(&scheduled.tenant);
+    let of_rule = |rule: &Rule| {
+        let mut unhealed = unhealed(scheduled.id_of(rule));
+        unhealed.retain(|_| lineages().reads_results(scheduled.id_of(rule)));
+        let edges = late.iter().chain(&unhealed);
+        let edges = edges.filter_map(|edge| late_edge(context, edge, scheduled, rule)).collect();
+        (rule.id, MissingData { edges, holds_alerts: false })
+    };
+    rules.into_iter().map(of_rule).collect()
+}
+
+/// Returns a function that lists the edges for whose outages a rule has not been evaluated again,
+/// whether they feed it or not. `healing` is the backfill that runs for the rule's tenant.
+pub(in crate::evaluator) fn unhealed<'a>(
+    context: &Context,
+    healing: &'a Backfill,
+) -> impl Fn(u64) -> Vec<EdgeWatermark> + use<'a> {
+    let saved = context.rules.cluster.rule_states().states.get(OUTAGES).map(|saved| unpack(saved));
+    let waiting = as_watermarks(context, &saved.and_then(Result::ok).unwrap_or_default());
+    let running = as_watermarks(context, &healing.outages);
+    move |rule| {
+        let running = running.iter().filter(|_| !healing.done.contains(&rule));
+        waiting.iter().chain(running).cloned().collect()
+    }
+}
+
+/// The edges of some outages, each with the beginning of its outage as its watermark.
+pub(in crate::evaluator) fn as_watermarks(
+    context: &Context,
+    outages: &Outages,
+) -> Vec<EdgeWatermark> {
+    let metadata = context.rules.cluster.metadata();
+    let edges = outages.iter().map(|(&edge, &watermark_ms)| EdgeWatermark {
+        edge,
+        name: metadata.edge_name(edge),
+        watermark_ms,
+        is_awaited: true,
+        feed: metadata.feed(edge),
+    });
+    edges.collect()
+}
+
+/// `None` if the edge does not feed the rule.
+fn late_edge(
+    context: &Context,
+    edge: &EdgeWatermark,
+    scheduled: &ScheduledGroup,
+    rule: &Rule,
+) -> Option<LateEdge> {
+    if !edge.feed.includes(&scheduled.tenant) {
+        return None;
+    }
+    let catalogue = context.catalogue.borrow().clone();
+    let lineages = catalogue.lineages(&scheduled.tenant);
+    let fed = lineages.fed(scheduled.id_of(rule), &edge.feed, &context.rules.options.naming);
+    let EdgeWatermark { name, watermark_ms, .. } = edge.clone();
+    (!fed.is_empty()).then_some(LateEdge { name, watermark_ms, fed })
+}

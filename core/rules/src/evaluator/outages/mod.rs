@@ -1,0 +1,47 @@
+//! What the evaluator does about late edges (decisions 0110 and 0111).
+//!
+//! ```text
+//! an edge is late ─▶ its outage is saved ─▶ its data arrives ─▶ a backfill for each tenant heals it
+//!                    rules go on without it
+//!                    its tenants get an alert
+//! ```
+//!
+//! An outage is saved before any result that lacks the edge, and is deleted only after the
+//! backfills are saved. So it is healed also if the evaluator changes.
+
+mod cut_off;
+mod healing;
+mod lack;
+
+use tributary_query::span_series::EdgeWatermark;
+
+pub(super) use self::cut_off::watch_edges;
+pub(super) use self::healing::Healer;
+pub(super) use self::lack::{as_watermarks, feeds, missing_data, unhealed};
+use super::context::{Context, OUTAGES};
+use super::role::Deposed;
+use crate::cluster::document::pack;
+
+/// How long an outage can have lasted when it is first noticed. An edge with an older watermark is
+/// new, or was not waited for, and the data from which older values were recorded may have expired.
+const MAX_UNNOTICED_MS: i64 = 10 * 60_000;
+
+/// Saves that these edges are late at a time.
+pub(super) async fn note(
+    context: &Context,
+    late: &[EdgeWatermark],
+    time_ms: i64,
+) -> Result<(), Deposed> {
+    if late.is_empty() {
+        return Ok(());
+    }
+    let mut outages = context.outages.lock().await;
+    let known = outages.len();
+    for edge in late {
+        outages.entry(edge.edge).or_insert(edge.watermark_ms.max(time_ms - MAX_UNNOTICED_MS));
+    }
+    if outages.len() > known {
+        context.role.save([(OUTAGES.into(), Some(pack(&*outages)))].into()).await?;
+    }
+    Ok(())
+}

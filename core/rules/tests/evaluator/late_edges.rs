@@ -1,0 +1,164 @@
+//! The edge 1 has the service `cart`. The edge 2 has `pay` and `mail`, and is cut off for a while.
+
+use std::ops::Range;
+
+use expect_test::expect;
+use tributary_metadata::MetadataCommand;
+use tributary_model::Tenant;
+use tributary_proto::EdgeId;
+use tributary_query::{Engine, Params};
+
+use crate::world::{Spans, World};
+use crate::{CALLS, every_ten_seconds};
+
+const ALL_RESULTS: &str = "{__name__=~'ALERTS.*|failures|requests.*'}";
+const NEVER: Range<i64> = 0..0;
+
+/// All times are those of the ends of windows.
+#[derive(Clone, Default)]
+struct Story {
+    cut: Range<i64>,
+    failures: Vec<(&'static str, Range<i64>)>,
+    /// By how many seconds the edge 2 is always behind.
+    lag_s: i64,
+    /// When the core restarts.
+    restarts_s: Vec<i64>,
+}
+
+impl Story {
+    async fn run(&self, until_s: i64) -> World {
+        let rate = |matcher| format!("sum by (service_name) (rate({CALLS}{matcher}[1m]))");
+        let failures = rate("{status_code=\"STATUS_CODE_ERROR\"}");
+        let requests = rate("");
+        let mut world = World::with(&format!(
+            "{{ name: records, interval: 10s, rules: [
+                {{ record: failures, expr: '{failures} > 0' }},
+                {{ record: requests, expr: '{requests}' }},
+                {{ record: 'requests:mean', expr: 'avg_over_time(requests[2m])' }}] }},
+             {{ name: alerts, interval: 10s, rules: [
+                {{ alert: Failing, expr: failures, for: 2m }},
+                {{ alert: Quiet, expr: 'requests:mean < 0.9 and on () vector(time()) % 86400 > 300 < 9000' }}] }}"
+        ))
+        .await;
+        world.report_feed(1, &["cart"]).await;
+        world.report_feed(2, &["pay", "mail"]).await;
+        let mut waiting = Vec::new();
+        for end_s in every_ten_seconds(0, until_s) {
+            world.until(end_s + 3).await;
+            if self.restarts_s.contains(&end_s) {
+                world.stop_evaluator().await;
+                world.start_evaluator();
+            }
+            let spans = |service| {
+                let fails =
+                    self.failures.iter().any(|(of, at)| *of == service && at.contains(&end_s));
+                Spans { service, end_s, fast: 10, slow: 0, failed: fails.into() }
+            };
+            world.deliver(1, [spans("cart")], end_s).await;
+            waiting.extend(["pay", "mail"].map(spans));
+            if !self.cut.contains(&end_s) {
+                let watermark_s = end_s - self.lag_s;
+                let due =
+                    Vec::from_iter(waiting.extract_if(.., |spans| spans.end_s <= watermark_s));
+                world.deliver(2, due, watermark_s).await;
+            }
+        }
+        world
+    }
+
+    /// Returns the pages, after it has compared all results with those of a run without the cut.
+    async fn heals(&self, until_s: i64) -> String {
+        let undisturbed = Story { failures: self.failures.clone(), ..Story::default() };
+        let expected = undisturbed.run(until_s).await.values(ALL_RESULTS, until_s - 30).await;
+        let world = self.run(until_s).await;
+        let found = world.values(ALL_RESULTS, until_s - 30).await;
+        let differences = Vec::from_iter(found.symmetric_difference(&expected).take(9));
+        assert!(differences.is_empty(), "{differences:?}");
+        let backfills = world.core.rules.backfills(&Tenant::default());
+        assert!(backfills.iter().all(|backfill| backfill.errors.is_empty()), "{backfills:?}");
+        world.pages()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_of_another_site_fire_and_resolve_at_their_usual_times() {
+    let failures = vec![("cart", 500..700), ("cart", 900..910), ("cart", 1000..1010)];
+    let usual = Story { failures, cut: NEVER, ..Story::default() };
+    let cut = Story { cut: 400..1300, ..usual.clone() };
+    let pages = cut.heals(1400).await;
+    let of_cart = pages.lines().filter(|line| !line.contains("CutOff"));
+    assert_eq!(Vec::from_iter(of_cart), Vec::from_iter(usual.run(1400).await.pages().lines()));
+    expect![[r#"
+        510 firing TributarySiteCutOff warning
+        633 firing Failing cart
+        763 resolved Failing cart
+        1304 resolved TributarySiteCutOff warning
+    "#]]
+    .assert_eq(&pages);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alert_of_a_site_is_held_while_it_is_cut_off() {
+    let failures = vec![("pay", 100..600), ("mail", 100..1400)];
+    let story = Story { failures, cut: 400..1300, ..Story::default() };
+    expect![[r#"
+        233 firing Failing mail
+        233 firing Failing pay
+        510 firing TributarySiteCutOff warning
+        1304 resolved TributarySiteCutOff warning
+        1325 resolved Failing pay
+        1463 resolved Failing mail
+    "#]]
+    .assert_eq(&story.heals(1600).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fires_at_once() {
+    let failures = vec![("pay", 500..700), ("pay", 900..910), ("mail", 1100..1500)];
+    let story = Story { failures, cut: 400..1300, ..Story::default() };
+    expect![[""]].assert_eq(&story.heals(2000).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_is_healed_although_the_core_restarts_during_and_after_it() {
+    let restarts_s = vec![420, 800, 1310, 1340, 1350];
+    let story = Story { failures: vec![("pay", 500..700)], cut: 400..1300, restarts_s, lag_s: 0 };
+    let pages = story.heals(1500).await;
+    let firing = pages.lines().filter(|line| line.contains("firing") && !line.contains("CutOff"));
+    expect![[""]].assert_debug_eq(&Vec::from_iter(firing));
+}
+
+#[tokio::test(start_paused = true)]
+async fn edge_that_always_lags_has_its_alerts_within_minutes() {
+    let story = Story { failures: vec![("pay", 500..1100)], lag_s: 90, ..Story::default() };
+    expect![[r#"
+        904 firing Failing pay
+        1504 resolved Failing pay
+    "#]]
+    .assert_eq(&story.run(1700).await.pages());
+}
+
+#[tokio::test(start_paused = true)]
+async fn edge_that_stays_away_holds_its_alerts_until_it_is_removed() {
+    let story = Story { failures: vec![("pay", 100..600)], cut: 400..i64::MAX, ..Story::default() };
+    let world = story.run(2000).await;
+    let notified = world.notified();
+    let of_site = notified.iter().find(|(.., annotations)| annotations.contains("No data"));
+    expect![[""]].assert_eq(&of_site.unwrap().2);
+    assert_eq!(notified.iter().filter(|(_, ended, _)| ended.is_some()).count(), 0);
+
+    let engine = Engine::default();
+    let tenant = Tenant::default();
+    for (query, warnings) in [("failures", 1), ("requests:mean{service_name='cart'}", 0)] {
+        let now_ms = tributary_runtime::Clock::now_ms(&*world.clock);
+        let answer =
+            engine.instant(&world.core.series, &tenant, query, now_ms, &Params::default()).await;
+        assert_eq!(answer.unwrap().warnings.len(), warnings, "{query}");
+    }
+
+    let ids = vec![EdgeId([2; 16]).to_string()];
+    world.core.cluster.change(MetadataCommand::RemoveEdges { ids }).await.unwrap();
+    world.until(2100).await;
+    assert!(world.pages().contains("resolved Failing pay"), "{}", world.pages());
+    assert_eq!(world.core.rules.backfills(&tenant), []);
+}
