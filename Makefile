@@ -14,6 +14,7 @@ DIR ?= ./cluster
 DIST ?= ./dist
 EDGES ?= 2
 FEATURES ?= kafka
+LOCAL_COPY ?= 0
 LONG ?=
 NAME ?=
 PROGRAMS ?= tributary
@@ -47,10 +48,10 @@ help: ## this list
 dev: dev-binary ## build without optimisation, Kubernetes and Kafka, and run `tributary dev`: ARGS="--demo --data DIR --port-offset N"
 	@$(WITH_ENV); exec "$$CARGO_TARGET_DIR/debug/tributary" dev $(ARGS)
 
-cluster: dev-binary ## run cores and edges as processes on this machine: CORES=3 EDGES=2 DIR=./cluster DEMO=1
+cluster: dev-binary ## run cores and edges as processes on this machine: CORES=3 EDGES=2 DIR=./cluster DEMO=1 LOCAL_COPY=1
 	@$(WITH_ENV); \
 	    exec deploy/cluster --binary "$$CARGO_TARGET_DIR/debug/tributary" --cores $(CORES) --edges $(EDGES) --dir "$(DIR)" \
-	    $(if $(filter-out 0,$(DEMO)),--demo) $(ARGS)
+	    $(if $(filter-out 0,$(DEMO)),--demo) $(if $(filter-out 0,$(LOCAL_COPY)),--local-copy) $(ARGS)
 
 build: ## build the release binary; FEATURES= leaves Kafka out, which saves a minute
 	@.ci/setup; $(if $(filter kafka,$(FEATURES)),.ci/setup kafka;) $(WITH_ENV); \

@@ -33,6 +33,8 @@ The Debian and RPM packages have this script as the command tributary-install, w
   --listen IP      the address of all ports. The default is loopback, or 0.0.0.0 with --host
   --name NAME      the name of a new node, instead of that of the machine
   --region REGION  the region of a new edge whose token has the region '*'
+  --local-copy DAYS  let an edge keep its own data, for example for 3d. It then has a web UI, and can alert while it is cut off
+  --alertmanager URL the Alertmanager at the site that gets these alerts
   --now            restart a core without waiting for the upgrade lock, or checking the files that the configuration names
 
 A new node that reaches the cores through the proxy in HTTPS_PROXY keeps that and NO_PROXY in /etc/tributary/proxy.env.
@@ -79,7 +81,7 @@ main() {
 
 read_arguments() {
     action='' archive='' sha256='' config='' hosts='' listen='' join='' token_file='' new_node='' machine=''
-    founding='' restore_flags='' is_urgent='' is_automatic='' with_data=''
+    founding='' restore_flags='' is_urgent='' is_automatic='' with_data='' local_copy='' alertmanager=''
     while [ $# -gt 0 ]; do
         case $1 in
             core | edge | uninstall) action=$1 ;;
@@ -89,7 +91,7 @@ read_arguments() {
             --with-data) with_data=1 ;;
             --automatic) is_automatic=1 ;; # The timer of a machine of Terraform runs this script.
             -h | --help) usage && exit 0 ;;
-            follow | --archive | --sha256 | --config | --token-file | --host | --listen | --join | --name | --zone | --region | --restore | --until)
+            follow | --archive | --sha256 | --config | --token-file | --host | --listen | --join | --name | --zone | --region | --restore | --until | --local-copy | --alertmanager)
                 [ $# -gt 1 ] || die "$1 needs a value"
                 read_value "$1" "$2"
                 shift
@@ -107,9 +109,13 @@ read_value() {
         --sha256) sha256=$2 ;;
         --config) config=$2 ;;
         --token-file) token_file=$2 ;;
-        --restore | --until)
+        --restore | --until | --alertmanager)
             case $2 in '' | *[!]A-Za-z0-9.,:_/?\&=%+[-]*) die "$1 takes letters, digits and . , : _ - / ? & = % + [ ], and not '$2'" ;; esac
-            if [ "$1" = --restore ]; then founding="$1 $2"; else restore_flags="$restore_flags $1 $2"; fi
+            case $1 in
+                --restore) founding="$1 $2" ;;
+                --until) restore_flags="$restore_flags $1 $2" ;;
+                *) alertmanager=$2 ;;
+            esac
             ;;
         *) # These values go into the service's command line.
             case $2 in '' | *[!]A-Za-z0-9.,:_[-]*) die "$1 takes letters, digits and . , : _ - [ ], and not '$2'" ;; esac
@@ -117,6 +123,7 @@ read_value() {
                 --host) hosts="$hosts --host $2" ;;
                 --listen) listen=$2 ;;
                 --join) join=$2 ;;
+                --local-copy) local_copy=$2 ;;
                 *) new_node="$new_node $1 $2" ;;
             esac
             ;;
@@ -171,6 +178,7 @@ prepare() {
     else
         say "$default_config" >"$work/config.yaml"
     fi
+    [ -z "$local_copy$alertmanager" ] || add_local_copy
     case $token_file in
         '') ;;
         -) cat >"$work/token" ;;
@@ -184,6 +192,17 @@ prepare() {
     if [ -s "$work/config.yaml" ] && [ "$(cat "$work/config.yaml")" != "$default_config" ]; then
         release=$release+$(hash_of "$work/config.yaml" | cut -c1-8)
     fi
+}
+
+# Adds the section local_copy to the wanted configuration, unless an earlier run has.
+add_local_copy() {
+    [ "$role" = edge ] || die "only an edge keeps a local copy"
+    [ -n "$local_copy" ] || die "--alertmanager needs --local-copy"
+    [ -z "$alertmanager" ] || alertmanager="{ url: \"$alertmanager\" }"
+    section="local_copy: { retention: $local_copy, alertmanagers: [$alertmanager] }"
+    ! grep -qxF "$section" "$work/config.yaml" || return 0
+    ! grep -q '^local_copy:' "$work/config.yaml" || die "the configuration already has the section local_copy: change it there"
+    printf '\n%s\n' "$section" >>"$work/config.yaml"
 }
 
 # Fetches a URL of a core into a file, and the headers into $work/headers. The core's certificate cannot be verified yet, so the
@@ -447,6 +466,8 @@ install_first() {
     health --strict >/dev/null || say "$problem" >&2
     report --wait 10s report "$release" || true
     say "$(ask name) runs release $release. Its configuration is $etc/config.yaml, and 'journalctl -u tributary' shows its log."
+    [ "$role" != edge ] || grep -q local_copy $etc/config.yaml ||
+        say "For a web UI and alerts while this site is cut off, run: $opt/current/install.sh --local-copy 3d --alertmanager URL"
 }
 
 upgrade() {

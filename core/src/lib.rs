@@ -8,10 +8,13 @@
 //! A core gets its disk, its link, its clock and its threads from an [`Environment`]. It opens no
 //! TCP port: the binary serves OTLP, the HTTP API and the admin API from the parts in a
 //! [`CoreHandle`].
+//!
+//! An edge can run a small core too, its [`LocalCopy`].
 
 mod environment;
 mod error;
 mod joined_core;
+mod local_copy;
 mod new_cluster;
 mod options;
 mod running;
@@ -21,5 +24,6 @@ pub mod testing;
 
 pub use environment::{Environment, Executor, LinkPort};
 pub use error::CoreError;
+pub use local_copy::{CopyHost, CopySpace, CopyStatus, LocalCopy};
 pub use options::Options;
 pub use running::{Core, CoreHandle};

@@ -1,9 +1,12 @@
 //! The options of all parts of a core.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tributary_query::span_series;
 use tributary_raft::CoreOptions;
+use tributary_rules::Standby;
 
 #[derive(Default)]
 pub struct Options {
@@ -23,6 +26,9 @@ pub struct Options {
     /// The core adds what the cluster metadata says about tenants and edges.
     pub series: span_series::Options,
     pub rules: tributary_rules::Options,
+    /// What a local copy has notified. It outlives the core, so that a webhook learns of the end of
+    /// each alert also if the copy is deleted.
+    pub standby: Arc<Mutex<Standby>>,
     pub backup: tributary_backup::Options,
     /// The Parquet export, if there is one.
     pub table: Option<tributary_parquet::Options>,

@@ -93,10 +93,11 @@ impl Core {
     ) -> BoxFuture<'static, Result<Core, CoreError>> {
         Box::pin(async move {
             // This starts early, so that the names are resolved when the first alert fires.
-            let alertmanagers = Alertmanagers::new(&options.rules);
-            stages.services.spawn_endless("the notifications", alertmanagers.clone().run());
+            let alertmanagers = Alertmanagers::new(&options.rules, options.standby);
             let files = environment.disk.clone();
             let clock: Arc<dyn Clock> = environment.clock.clone();
+            let notifications = alertmanagers.clone().run(clock.clone());
+            stages.services.spawn_endless("the notifications", notifications);
             let joined =
                 JoinedCore::join(&mut environment, options.member, &mut stages.link).await?;
             let disk = environment.disk.clone();
@@ -120,6 +121,7 @@ impl Core {
             let series_options = span_series::Options {
                 episodes: rules.episodes(),
                 recorded_from: rules.recorded_from(),
+                unhealed: rules.unhealed_outages(),
                 ..options.series
             };
             let local = local_series(&cluster, series_options, clock.clone());

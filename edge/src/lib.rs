@@ -47,6 +47,7 @@ mod sequencer;
 mod totals;
 
 pub use dedup::FingerprintSample;
+pub use delivery::copy_queue::CopyQueue;
 pub use delivery::joined_cluster::{ClusterId, JoinedCluster};
 pub use delivery::link_report::link_metrics;
 pub use delivery::remote_shards::{RemoteShards, Removed};

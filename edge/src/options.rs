@@ -8,6 +8,7 @@ use tributary_access::Access;
 use tributary_otlp::Config;
 use tributary_receivers::MemoryLimits;
 
+use crate::delivery::copy_queue::CopyQueue;
 use crate::input::pods::Pods;
 
 #[derive(Clone, Debug)]
@@ -60,6 +61,8 @@ pub struct Options {
     pub memory_limits: MemoryLimits,
     /// The pods whose attributes are added to their spans, if the edge runs in Kubernetes.
     pub pods: Option<Arc<Pods>>,
+    /// It also gets all that is flushed, if the edge keeps a local copy.
+    pub copy_queue: Option<Arc<CopyQueue>>,
 }
 
 impl Default for Options {
@@ -84,6 +87,7 @@ impl Default for Options {
             known_series_bytes: 64 << 20,
             memory_limits: MemoryLimits::default(),
             pods: None,
+            copy_queue: None,
         }
     }
 }

@@ -1,9 +1,10 @@
-//! `tributary edge`: receives spans, and sends their counts to a core. It stores no series.
+//! `tributary edge`: receives spans, and sends their counts to a core. It stores series only if it
+//! keeps a local copy.
 //!
 //! ```text
 //!  4317, 4318 ─▶ receivers ─▶ edge ─▶ journal
 //!                               └─ link, QUIC or TCP ─▶ a core
-//!  9090, 8888 ─▶ its own state and metrics
+//!  9090, 8888 ─▶ its own state and metrics, or the API of its local copy
 //! ```
 //!
 //! The first core that the edge reaches tells it the number of shards. Until then it keeps all
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use axum::Router;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use futures::TryFutureExt;
@@ -30,9 +32,10 @@ use tributary_link::tcp::SystemNetwork;
 use tributary_link::{Addresses, Link, ProtocolErrors};
 use tributary_model::Labels;
 use tributary_proto::node::CoreAddress;
-use tributary_runtime::SystemClock;
+use tributary_runtime::{SystemClock, TaskGroup};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::core::local_copy::{self, RunningCopy};
 use crate::health::{ComponentHealth, Health};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
@@ -46,6 +49,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const FLUSH_SPREAD_MS: u64 = 1000;
 
 const DIR: &str = "edge";
+const COPY_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an edge whose registration has expired tries to join again.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -73,7 +77,9 @@ pub async fn run(options: Options) -> Result<()> {
     let otlp = ports.listen_for_otlp().await?;
     let Addresses { quic, tcp } = cluster.cores.in_order(&cluster.identity.credentials().cores);
     let addresses = if quic.is_empty() { tcp } else { quic };
-    let state = state_routes(name, shards.joined_cluster(), &addresses);
+    let has_copy = process.config().local_copy.is_on();
+    let state = state_routes(name, shards.joined_cluster(), &addresses, has_copy);
+    process.copy_queue = has_copy.then(Arc::default);
     let started = process.start_edge(name, DIR, &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder().cannot_open())?;
     process.health().watch_delivery(edge.metrics().clone());
@@ -83,7 +89,18 @@ pub async fn run(options: Options) -> Result<()> {
         let region = region_of(&process);
         inputs::start_demo(&mut process, demo::seed_for(seed, name), &region, edge.clone()).await?;
     }
-    serve(&mut process, listeners, state, edge.clone());
+    let state = state.merge(self_metrics::metrics_route(process.registry().clone()));
+    let state = process.endpoints().guard().protect(state);
+    let RunningCopy { stage: mut copy_stage, router } = match process.copy_queue.clone() {
+        Some(queue) => {
+            local_copy::start(&mut process, name, (edge.clone(), queue), shards.clone(), state)?
+        }
+        None => {
+            local_copy::delete(&process.options().data).await?;
+            RunningCopy { stage: TaskGroup::default(), router: state }
+        }
+    };
+    serve(&mut process, listeners, router, edge.clone());
     await_cluster(&mut process, shards.clone());
 
     port.health.set_starting(false);
@@ -109,6 +126,8 @@ pub async fn run(options: Options) -> Result<()> {
     };
     // Nothing is lost, so a supervisor need not see a failure.
     left.unwrap_or_else(|error| warn!("{error:#}"));
+    // The local copy recovers from a crash, so it must not keep the edge from ending.
+    let _ = tokio::time::timeout(COPY_STOP_TIMEOUT, copy_stage.stop()).await;
     Ok(())
 }
 
@@ -329,11 +348,10 @@ struct ServerListeners {
 }
 
 /// Starts the HTTP servers, and the prober that checks them.
-fn serve(process: &mut Process, listeners: ServerListeners, state: Routes, edge: EdgeHandle) {
+fn serve(process: &mut Process, listeners: ServerListeners, state: Router, edge: EdgeHandle) {
     let (prober, _) = process.prober(edge, Vec::new());
     process.input_stage().spawn("the prober", |shutdown| prober.run(shutdown));
-    let state = state.merge(self_metrics::metrics_route(process.registry().clone()));
-    process.serve("the state port", listeners.state, state);
+    process.serve_protected("the state port", listeners.state, state);
     process.serve_self_metrics(listeners.self_metrics);
     process.serve_span_metrics(listeners.span_metrics);
 }
@@ -341,9 +359,15 @@ fn serve(process: &mut Process, listeners: ServerListeners, state: Routes, edge:
 fn banner(name: &str, process: &Process, cores: &[String]) -> String {
     let endpoints = process.endpoints();
     let ports = endpoints.ports();
+    let web_ui = match process.copy_queue {
+        Some(_) => {
+            format!("\n  local copy   {}/ (web UI and Prometheus API)", endpoints.url(ports.api))
+        }
+        None => String::new(),
+    };
     format!(
         "tributary edge {name} is ready. Data folder: {}
-  OTLP         {} (gRPC), {} (HTTP){}
+  OTLP         {} (gRPC), {} (HTTP){}{web_ui}
   own metrics  {}/metrics
   health       http://{}/health/status
   cores        {}",
@@ -362,14 +386,20 @@ fn state_routes(
     name: &str,
     joined_cluster: watch::Receiver<Option<JoinedCluster>>,
     cores: &[String],
+    has_copy: bool,
 ) -> Routes {
     let hosts: BTreeSet<_> =
         cores.iter().filter_map(|core| core.rsplit_once(':')).map(|(host, _)| host).collect();
     let hosts = Vec::from_iter(hosts).join(" or ");
+    let lack = if has_copy {
+        "cannot serve its local copy at the moment, for a reason that /health/status on the health port gives"
+    } else {
+        "stores no series"
+    };
     let refusal = serde_json::json!({
         "status": "error",
         "errorType": "unavailable",
-        "error": format!("this is the edge {name}, which stores no series: use the query API of a core, on {hosts}. Send remote write to the OTLP/HTTP port of this edge"),
+        "error": format!("this is the edge {name}, which {lack}: use the query API of a core, on {hosts}. Send remote write to the OTLP/HTTP port of this edge"),
     });
     let refusal = refusal.to_string();
     let refuse = move |_: Uri| async move {
@@ -383,7 +413,7 @@ fn state_routes(
             |joined_cluster| format!("of cluster {}", joined_cluster.cluster),
         );
         format!(
-            "Edge {name}, {cluster}. It stores no series: use the query API of a core, on {hosts}.\nOwn metrics: /metrics\n"
+            "Edge {name}, {cluster}. It {lack}: use the query API of a core, on {hosts}.\nOwn metrics: /metrics\n"
         )
     };
     Routes::default()

@@ -38,6 +38,7 @@ pub mod web;
 
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[
+    core::local_copy::SPECS,
     probe::ProbeMetrics::SPECS,
     process::disk_space::SPECS,
     process::running::SPECS,

@@ -33,6 +33,8 @@ pub struct Options {
     /// The targets of the prober, for `targets`.
     pub targets: Arc<dyn Fn() -> Vec<ProbedTarget> + Send + Sync>,
     pub web_ui: WebUiSettings,
+    /// In the local copy of an edge, the sentence which says so. Each query has it as an info.
+    pub edge_view: Option<String>,
 }
 
 /// The settings that `status/web_ui` returns to the web UI.
@@ -75,6 +77,7 @@ impl Default for Options {
             retention: Arc::new(String::new),
             targets: Arc::new(Vec::new),
             web_ui: WebUiSettings::default(),
+            edge_view: None,
         }
     }
 }

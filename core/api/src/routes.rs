@@ -28,6 +28,13 @@ use crate::state::Api;
 
 const READ: Permission = Permission::Data(Scope::Read);
 const DELETE: Permission = Permission::Data(Scope::Delete);
+/// In the local copy of an edge, these paths would seem to concern its cluster.
+const ONLY_ON_CORES: [&str; 4] = [
+    "/api/v1/admin/tsdb/delete_series",
+    "/api/v1/audit",
+    "/api/v1/status/cluster",
+    "/api/v1/status/edges",
+];
 
 /// All routes of the API. Those that parse a query or read a tenant's data run only after `admit`
 /// has let them in.
@@ -124,9 +131,13 @@ fn operations() -> Routes<Api> {
         .route(Post, "/api/v1/admin/tsdb/scrub", Operate, admin::scrub, "Checks all stored data for damage.")
 }
 
-/// Counts errors. If a handler panics, responds with an internal error.
+/// Counts errors, and refuses what only cores do. If a handler panics, responds with an internal error.
 async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
+    if api.options().edge_view.is_some() && ONLY_ON_CORES.contains(&&*path) {
+        let refusal = format!("this is the local copy of an edge: use {path} of a core");
+        return ApiError::new(ApiErrorKind::NotFound, refusal).into_response();
+    }
     // Unwind safe: handlers share only counters, and permits that are released when a handler
     // unwinds.
     let outcome = AssertUnwindSafe(next.run(request)).catch_unwind().await;

@@ -56,6 +56,9 @@ impl LinkService for CoreService {
             RequestKind::ShareNames(request) if !peer.name.is_core() => {
                 Box::pin(edges.share_names(request)).await
             }
+            RequestKind::UpdateCopy(request) if !peer.name.is_core() => {
+                Box::pin(edges.update_copy(request, &self.control.tenants.rules)).await
+            }
             _ if !peer.name.is_core() => {
                 Ok(ResponseKind::Rejected(format!("{} is not a core", peer.name)))
             }

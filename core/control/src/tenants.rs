@@ -103,6 +103,7 @@ impl Tenants {
             series: Vec::new(),
             range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
         };
+        self.cluster.log_delete(&everything).await?;
         let event = AuditEvent::new("series.delete", "all data").with_tenant(&name);
         let delete = Box::pin(self.cluster.store().delete(everything));
         self.cluster.audited(event, delete).await?.map_err(ControlError::unavailable)?;

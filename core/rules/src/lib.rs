@@ -38,11 +38,12 @@ pub use cluster::catalogue::BUILT_IN;
 pub use cluster::health::RulesHealth;
 pub use cluster::remote_write_target::{RemoteWriteClient, RemoteWriteTarget};
 pub use cluster::scheduled_group::ScheduledGroup;
+pub use cluster::takeover::Takeover;
 pub use cluster::{FileChange, GroupStatus, Options, Rules, RulesError};
 pub use definition::{Alerting, InvalidFile, Rule, RuleGroup, YamlError, parse_file};
 pub use duration::{DurationError, format_duration, parse_duration};
 pub use evaluation::{Alert, AlertPhase, Gap, GroupState, RuleState, WrapQuery};
-pub use evaluator::{Alertmanagers, EvaluatorService, RuleMetrics};
+pub use evaluator::{Alertmanagers, EvaluatorService, RuleMetrics, Standby};
 pub use template::{ExpansionError, External, InvalidTemplate, Template};
 
 /// The declarations of this crate's metrics.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup_marks;
 pub(crate) mod bundles;
+pub(crate) mod copy_queue;
 pub(crate) mod damage_report;
 pub(crate) mod exemplar_queue;
 pub(crate) mod joined_cluster;

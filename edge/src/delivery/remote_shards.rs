@@ -18,8 +18,9 @@ use tributary_disk::Files;
 use tributary_link::pki::TrustedCas;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
-    CommandResponse, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, Levels, ListProducers,
-    Propose, ReportLoss, ShardProgress, ShareDecisions, SharedDecisions, Watch, Welcome,
+    CommandResponse, CopyUpdate, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, Levels,
+    ListProducers, Propose, ReportLoss, ShardProgress, ShareDecisions, SharedDecisions, UpdateCopy,
+    Watch, Welcome,
 };
 use tributary_proto::node::{CoreAddress, EdgeLink};
 use tributary_proto::{
@@ -239,6 +240,19 @@ impl RemoteShards {
     /// miss its counts.
     pub async fn await_signed_on(&self) {
         let _ = self.is_signed_off.subscribe().wait_for(|is_signed_off| !is_signed_off).await;
+    }
+
+    /// Asks for the rules and the deletes of the edge's local copy. The cluster need not be set.
+    pub async fn update_copy(&self, request: UpdateCopy) -> Result<CopyUpdate, String> {
+        let cluster = self.joined().await.cluster.0.to_vec().into();
+        let _ = self.level.subscribe().wait_for(|level| *level > 0).await;
+        if *self.level.borrow() < Levels::LOCAL_COPIES {
+            return Err(
+                "the cluster has the format level of release 0.1.0: finish its upgrade".into()
+            );
+        }
+        let request = UpdateCopy { cluster, ..request };
+        self.link.ask(request, Bytes::new()).await.map_err(|error| error.to_string())
     }
 
     fn hello(&self, edge: EdgeId) -> Hello {

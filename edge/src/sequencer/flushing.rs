@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tracing::{Instrument, debug_span, info, warn};
 use tributary_model::SampleRow;
-use tributary_proto::{ProducerId, ProducerMessage, ShardId};
+use tributary_proto::{ProducerId, ProducerMessage, Seq, ShardId};
 use tributary_runtime::off_runtime_if_large;
 use tributary_wal::Index;
 use tributary_wal::injected_bugs::{self, InjectedBug};
@@ -107,6 +107,9 @@ impl Sequencer {
         let bytes = self.journal_state.open_bytes(producer);
         let confirmations = (0..shards).map(|shard| self.outbox.take_confirmation(ShardId(shard)));
         self.known_series.begin_flush(self.began.elapsed(), confirmations);
+        if self.copy_queue.as_ref().is_some_and(|queue| queue.take_need_for_labels()) {
+            self.known_series.forget_all();
+        }
         // A shard may reject the batches of an earlier process, so no others depend on them.
         let is_current = Some(producer) == self.current;
         let is_known = |row: &SampleRow<'_>| {
@@ -125,6 +128,9 @@ impl Sequencer {
         let flushed = off_runtime_if_large(bytes, || self.journal_state.flush(at, flush));
         if let Some(flushed_bytes) = &mut self.flushed_bytes {
             *flushed_bytes += flushed.iter().map(|batch| batch.payload.len()).sum::<usize>();
+        }
+        if let Some(queue) = &self.copy_queue {
+            flushed.iter().for_each(|batch| queue.push(ProducerMessage::Batch(batch.clone())));
         }
         self.unstored.insert(at, by_shard(flushed));
         if injected_bugs::is(InjectedBug::TrimBeforeApply) {
@@ -158,9 +164,7 @@ impl Sequencer {
 
     /// Gives the senders the newest watermark and exemplars, which are not stored.
     pub(super) async fn publish_latest(&mut self) {
-        if self.current.is_none() {
-            return;
-        }
+        let Some(producer) = self.current else { return };
         if let Some(batch_bytes) = self.flushed_bytes.as_mut().map(std::mem::take) {
             let dropped = self.exemplars.defer_excess(batch_bytes, self.watermark_ms);
             self.metrics.exemplars_dropped.add(dropped);
@@ -171,6 +175,10 @@ impl Sequencer {
         }
         let shards = self.senders.len() as u16;
         for (shard, payload) in self.exemplars.propose(self.watermark_ms, shards, &self.groups) {
+            if let Some(queue) = &self.copy_queue {
+                queue
+                    .push(ProducerMessage::Exemplars { producer, payload: payload.clone().into() });
+            }
             self.metrics.exemplars_dropped.add(self.exemplar_queue.push(shard, payload));
         }
         self.publish();
@@ -186,6 +194,10 @@ impl Sequencer {
                 latest.watermark = Some(Watermark { after, watermark_ms: self.watermark_ms });
                 latest.has_closed_earlier = has_closed_earlier;
             });
+        }
+        if let Some(queue) = self.copy_queue.as_ref().filter(|_| has_closed_earlier) {
+            let watermark_ms = self.watermark_ms;
+            queue.push(ProducerMessage::Watermark { producer, after: Seq(0), watermark_ms });
         }
         self.outbox.observe(&self.metrics);
     }

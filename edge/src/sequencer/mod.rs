@@ -30,6 +30,7 @@ use self::flushing::{ByShard, by_shard};
 use self::known_series::KnownSeries;
 use self::sync_delay::{DELAY, SyncDelay};
 use crate::dedup::Dedup;
+use crate::delivery::copy_queue::CopyQueue;
 use crate::delivery::exemplar_queue::ExemplarQueue;
 use crate::delivery::outbox::Outbox;
 use crate::delivery::shard_sender::Latest;
@@ -106,6 +107,7 @@ pub(crate) struct Sequencer {
     /// When samples or late windows that must not wait for the next window are flushed.
     early_flush_due: Option<Instant>,
     sync_delay: SyncDelay,
+    copy_queue: Option<Arc<CopyQueue>>,
 }
 
 /// How long samples wait for others, so that they share a flush.
@@ -200,6 +202,7 @@ impl Sequencer {
             has_more_parts: false,
             early_flush_due: None,
             sync_delay: SyncDelay::default(),
+            copy_queue: options.copy_queue.clone(),
         }
     }
 

@@ -109,9 +109,14 @@ impl TenantRegistry {
         self.retention(tenant, |of| of.samples_ms)
     }
 
+    /// How long the tenant's single windows are kept.
+    pub fn raw_retention(&self, tenant: &Tenant) -> Duration {
+        self.retention(tenant, |of| of.raw_ms)
+    }
+
     /// How long the tenant's deltas are kept in any resolution.
     pub fn delta_retention(&self, tenant: &Tenant) -> Duration {
-        let raw = self.retention(tenant, |of| of.raw_ms);
+        let raw = self.raw_retention(tenant);
         let minutes = self.retention(tenant, |of| of.minutes_ms);
         raw.max(minutes).max(self.retention(tenant, |of| of.hours_ms))
     }

@@ -13,6 +13,7 @@ use tributary_runtime::DAY_MS;
 
 use crate::audit::{AuditLog, AuditOwner, AuditRecord};
 use crate::backup::BackupState;
+use crate::delete_log::DeleteLog;
 use crate::losses::Losses;
 use crate::membership::Membership;
 use crate::raft_group_id::RaftGroupId;
@@ -39,6 +40,8 @@ pub struct ClusterMetadata {
     pub losses: Arc<Losses>,
     pub audit: Arc<AuditLog>,
     pub sign_outs: Arc<SignOuts>,
+    /// `None` before the first entry, since format level 1 has no log.
+    pub deletes: Option<Arc<DeleteLog>>,
 }
 
 /// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one
@@ -143,8 +146,13 @@ impl ClusterMetadata {
             backup: Arc::default(),
             audit: Arc::new(audit),
             sign_outs: Arc::default(),
+            deletes: None,
             ..self.clone()
         }
+    }
+
+    pub fn delete_log(&self) -> Arc<DeleteLog> {
+        self.deletes.clone().unwrap_or_else(|| DeleteLog::new(self.membership.generation).into())
     }
 
     /// What an edge may have sent lately.

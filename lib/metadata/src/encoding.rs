@@ -11,6 +11,7 @@ use super::backup::{
 use super::ca_rotation::CaChange;
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use super::delete_log::DeleteLog;
 use super::losses::{DataLoss, LossCause, Losses};
 use super::membership::{Departure, Membership, Rebuild, SkippedEntry};
 use super::metadata_command::MetadataCommand;
@@ -35,8 +36,10 @@ stored_struct!(ClusterMetadata {
     losses,
     audit,
     sign_outs,
-    feeds
+    feeds,
+    deletes
 });
+stored_struct!(DeleteLog { first, requests });
 stored_struct!(SignOuts { by_user, forgotten_ms });
 stored_field!(AuditOwner as String, |owner| owner.name().into(), |name| AuditOwner::from_name(
     &name
@@ -108,6 +111,7 @@ stored_enum!(MetadataCommand in metadata_command {
     Barrier {},
     JoinEdge { id, member },
     PutFeed { id, feed },
+    LogDelete { request },
     RemoveEdges { ids },
     ExpireEdges { now_ms },
     PutCore { id, member },

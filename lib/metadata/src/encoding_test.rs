@@ -231,6 +231,7 @@ fn removals() -> Vec<MetadataCommand> {
         ChangeRollout(RolloutChange::ForgetFailures),
         FinishRebuilds { timelines: [(1, Timeline(1))].into() },
         PutFeed { id: "0a".into(), feed: feed().into() },
+        LogDelete { request: "request".into() },
     ]
 }
 

@@ -9,6 +9,7 @@ mod backup;
 mod ca_rotation;
 mod checkpoint;
 mod cluster_metadata;
+mod delete_log;
 mod encoding;
 #[cfg(test)]
 mod encoding_test;
@@ -34,6 +35,7 @@ pub use backup::{
 pub use ca_rotation::CaChange;
 pub use checkpoint::{Checkpoint, Content};
 pub use cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+pub use delete_log::DeleteLog;
 pub use losses::{DataLoss, LossCause, Losses};
 pub use membership::{
     Departure, Membership, Rebuild, ReplaceRejection, SkippedEntry, id_text, newest_level,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use tributary_access::{Fingerprint, RegistryChange};
 use tributary_link::pki::PeerName;
 use tributary_model::Feed;
@@ -43,6 +44,10 @@ pub enum MetadataCommand {
     PutFeed {
         id: String,
         feed: Arc<Feed>,
+    },
+    /// Adds an entry to the `DeleteLog`. It needs the format level `Levels::LOCAL_COPIES`.
+    LogDelete {
+        request: Bytes,
     },
     RemoveEdges {
         ids: Vec<String>,
@@ -161,6 +166,11 @@ impl ClusterMetadata {
             MetadataCommand::RecordAudit(record) => self.add_to_audit_log(record),
             MetadataCommand::JoinEdge { id, member } => self.join_edge(id, member)?,
             MetadataCommand::PutFeed { id, feed } => _ = self.feeds.insert(id, feed),
+            MetadataCommand::LogDelete { request } => {
+                let mut log = self.delete_log();
+                Arc::make_mut(&mut log).add(request);
+                self.deletes = Some(log);
+            }
             MetadataCommand::ExpireEdges { now_ms } => self.expire_edges(now_ms),
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,

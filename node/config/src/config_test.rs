@@ -82,7 +82,7 @@ fn error_for_an_unknown_field_has_its_line_and_the_known_fields() {
     );
     assert_eq!(
         parse_error("logs: {}\n"),
-        "line 1: logs: there is no such field; the file has span_metric_names, memory, listen, oidc, edge, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, parquet_export, web_ui, link, cluster, kubernetes, log"
+        "line 1: logs: there is no such field; the file has span_metric_names, memory, listen, oidc, edge, local_copy, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, parquet_export, web_ui, link, cluster, kubernetes, log"
     );
 }
 

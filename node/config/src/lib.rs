@@ -44,6 +44,7 @@ pub use sections::kafka::{InitialOffset, Kafka, MessageEncoding, Source};
 pub use sections::kubernetes::Kubernetes;
 pub use sections::link::{Link, LinkTransport};
 pub use sections::listen::{ClientCertificates, Listen, ListenAddress, RequireApiKeys, Tls};
+pub use sections::local_copy::LocalCopy;
 pub use sections::log::{Format, InvalidFormat, Level, Log};
 pub use sections::names::Names;
 pub use sections::oidc::{GroupRights, Oidc};
@@ -79,6 +80,9 @@ section! {
         pub oidc: Oidc = Oidc::default(),
         /// How spans are counted, and the limits of an edge.
         pub edge: Edge = Edge::default(),
+        /// An edge can keep a copy of its recent data. It then serves queries and the web UI for it,
+        /// and sends alerts while it is cut off. See docs/guides/local-copy.md. Cores ignore this.
+        pub local_copy: LocalCopy = LocalCopy::default(),
         /// Limits and timeouts of the OTLP ports.
         pub receivers: Receivers = Receivers::default(),
         /// The Kafka clusters from which OTLP is read, by name:
@@ -148,6 +152,7 @@ impl Config {
         checks.section("listen", |checks| self.listen.check(checks));
         checks.section("oidc", |checks| self.oidc.check(checks));
         checks.section("edge", |checks| self.edge.check(checks));
+        checks.section("local_copy", |checks| self.local_copy.check(checks));
         checks.section("receivers", |checks| self.receivers.check(checks));
         checks.count("sources", self.sources.len(), 0..=16);
         for (name, source) in &self.sources {

@@ -55,8 +55,9 @@ const OF_CLUSTERS: [&str; 32] = [
     "tributary_link_uses_tcp",
 ];
 
-/// The prefixes of the metrics that need a destination or a source.
-const OF_FEATURES: [&str; 4] = [
+/// The prefixes of the metrics that need a destination, a source or a local copy.
+const OF_FEATURES: [&str; 5] = [
+    "tributary_local_copy_",
     "tributary_forward_",
     "tributary_remote_write_out_",
     "tributary_tail_sampling_",

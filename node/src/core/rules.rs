@@ -18,27 +18,32 @@ const BUILTIN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml"
 /// Returns the options of the rules, with the clients for Alertmanagers and remote write.
 pub(super) fn options(process: &Process) -> Result<Options> {
     let config = process.config();
-    let url = match config.web_ui.external_url.trim_end_matches('/') {
-        "" => process.endpoints().url(process.endpoints().ports().api),
-        given => given.into(),
-    };
-    let external = External { url, labels: Labels::from_pairs(&config.rules.external_labels) };
-    let alertmanagers = config.rules.alertmanagers.iter().map(|target| {
-        alertmanager_target(target).with_context(|| format!("the Alertmanager {}", target.url))
-    });
+    let alertmanagers = config.rules.alertmanagers.iter().map(alertmanager_target);
     let targets = config.remote_write.iter().map(|(name, target)| {
         remote_write_target(name, target).with_context(|| format!("remote_write.{name}"))
     });
-    let slow_from = Some(config.query.log_slower_than.get()).filter(|time| !time.is_zero());
     Ok(Options {
         alertmanagers: alertmanagers.collect::<Result<_>>()?,
         remote_write: targets.collect::<Result<_>>()?,
-        naming: config.span_metric_names.naming(),
-        external,
         builtin_alerts: config
             .rules
             .builtin_alerts
             .then(|| (process.endpoints().own_tenant(), BUILTIN_ALERTS)),
+        ..evaluation_options(process)
+    })
+}
+
+/// Returns the options with which rules are evaluated, but their results are sent nowhere.
+pub(super) fn evaluation_options(process: &Process) -> Options {
+    let config = process.config();
+    let url = match config.web_ui.external_url.trim_end_matches('/') {
+        "" => process.endpoints().url(process.endpoints().ports().api),
+        given => given.into(),
+    };
+    let slow_from = Some(config.query.log_slower_than.get()).filter(|time| !time.is_zero());
+    Options {
+        naming: config.span_metric_names.naming(),
+        external: External { url, labels: Labels::from_pairs(&config.rules.external_labels) },
         max_points: process.budgets().max_points(),
         incidents_bytes: process.budgets().incidents_bytes,
         prometheus_semantics: config.query.prometheus_semantics,
@@ -46,7 +51,8 @@ pub(super) fn options(process: &Process) -> Result<Options> {
         wrap_query: |query, bytes| {
             Box::pin(CountedQuery::start(QueryBudget::Own { bytes }).with(query))
         },
-    })
+        ..Options::default()
+    }
 }
 
 /// Loads `rules.files` now and on each SIGHUP. Returns the route that reloads them.

@@ -30,7 +30,7 @@ use crate::{backup, health, inputs, remote_write};
 
 /// On a busy processor, a thread with this nice value gets a third as much time as one that takes
 /// spans or runs Raft.
-const QUERY_NICE: i32 = 5;
+pub(super) const QUERY_NICE: i32 = 5;
 
 const CHECK_READINESS_EVERY: Duration = Duration::from_millis(500);
 
@@ -159,6 +159,7 @@ async fn start_core(
         rule_executor: executor(rule_workers),
     };
     let options = tributary_core::Options {
+        standby: Arc::default(),
         member,
         store: options::store(&config.store, process.budgets()),
         scrub_every: config.store.scrub.interval.get(),

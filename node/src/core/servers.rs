@@ -11,10 +11,9 @@ use tributary_core::CoreHandle;
 use tributary_http as http;
 use tributary_http::{Guard, Protocol, Routes};
 use tributary_oidc::SignIn;
-use tributary_query::{self as query, Engine};
-use tributary_rules::Rules;
 
 use super::audit::audited;
+use super::query_api::QueryApi;
 use super::roles::Role;
 use super::rules::load_files;
 use super::running::CoreProcess;
@@ -25,7 +24,6 @@ use crate::kubernetes::{self, Declarer, PodJoins, keep_ca_published};
 use crate::probe::{self, Target};
 use crate::process::Protection;
 use crate::process::ports::{Ports, listen};
-use crate::rules::alerts_url;
 use crate::{admin, health, remote_write, self_metrics, web};
 
 /// The listeners of all TCP ports but those for OTLP and health.
@@ -67,8 +65,7 @@ impl CoreProcess {
         // In a cluster, the edges of cores are neither awaited nor listed.
         let own =
             if self.profile.has(Role::Edge) { self.process.edges().statuses() } else { Vec::new() };
-        let edges = Arc::new(self.core.handle().control.edges.with_own(own));
-        let api = self.query_api(probes.clone(), rules.clone(), edges);
+        let api = self.query_api(probes.clone(), self.core.handle().control.edges.with_own(own));
         self.observe_probes(&probes);
         let pod_joins = self.follow_kubernetes()?;
         let sign_in = sign_in::start(&mut self.process, &self.core.handle().cluster)?;
@@ -148,60 +145,12 @@ impl CoreProcess {
             .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));
     }
 
-    fn query_api(&self, probes: probe::Handle, rules: Arc<Rules>, edges: Arc<EdgeRegistry>) -> Api {
-        let config = self.process.config();
-        let source = self.core.handle().series.clone();
-        let storage = api::Storage {
-            scrub: self.core.handle().scrub.clone(),
-            disk: Some((*self.process.folder().disk).clone()),
-            naming: config.span_metric_names.naming(),
-            source: source.clone(),
-            rules,
-            cluster: self.cluster().clone(),
-            control: self.core.handle().control.clone(),
-            edges,
-        };
-        let cluster = self.cluster().clone();
-        let ports = self.process.endpoints().ports();
-        let options = api::Options {
-            memory_bytes: self.process.budgets().queries_bytes,
-            workers: self.query_workers.clone(),
-            slow_queries: storage.rules.slow_queries().clone(),
-            targets: Arc::new(move || probes.report()),
-            web_ui: api::WebUiSettings {
-                otlp_http_port: ports.otlp_http.port,
-                otlp_grpc_port: ports.otlp_grpc.port,
-                trace_url: config.web_ui.trace_url.clone(),
-                logs_url: config.web_ui.logs_url.clone(),
-            },
-            alertmanagers: config
-                .rules
-                .alertmanagers
-                .iter()
-                .map(|of| (alerts_url(of), of.tenants.clone()))
-                .collect(),
-            configuration: config.to_yaml(),
-            retention: Arc::new(move || {
-                let policy = cluster.membership().settings.retention.effective(Default::default());
-                policy.hours.max(policy.samples).to_string()
-            }),
-            ..api::Options::default()
-        };
-        let engine = Engine::new(query::Options {
-            max_samples: self.process.budgets().max_points(),
-            memory: query::MemoryCheck::new(crate::options::check_query_memory),
-            prometheus_semantics: config.query.prometheus_semantics,
-            ..query::Options::for_threads(config.query.thread_count())
-        });
-        let clock = self.process.clock();
-        let api = Api::new(
-            options,
-            engine,
-            Arc::new(source),
-            storage,
-            self.cluster().access().clone(),
-            clock,
-        );
+    fn query_api(&self, probes: probe::Handle, edges: EdgeRegistry) -> Api {
+        let process = &self.process;
+        let alertmanagers = &process.config().rules.alertmanagers;
+        let mut setup = QueryApi::new(process, self.query_workers.clone(), alertmanagers);
+        setup.options.targets = Arc::new(move || probes.report());
+        let api = setup.of(self.core.handle(), Some((*process.folder().disk).clone()), edges);
         let metrics = api.metrics().clone();
         self.process.registry().add(&[], move || metrics.collect());
         let budgets = api.budgets();

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tributary_access::Access;
 use tributary_config::{Budgets, Config};
 use tributary_control::DiskSpace;
-use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
+use tributary_edge::{BootIdentity, CopyQueue, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_http::{self as http, Guard, Routes};
 use tributary_identity::NodeIdentity;
 use tributary_memory as memory;
@@ -48,6 +48,8 @@ pub(crate) struct Process {
     health: Health,
     edges: LocalEdges,
     stages: Stages,
+    /// The edges that are opened from now on also give their batches to this queue.
+    pub(crate) copy_queue: Option<Arc<CopyQueue>>,
 }
 
 impl Process {
@@ -76,6 +78,7 @@ impl Process {
             health,
             edges,
             stages,
+            copy_queue: None,
         };
         process.observe();
         Ok(process)
@@ -164,6 +167,7 @@ impl Process {
         tributary_edge::Options {
             access: self.access(),
             pods: self.edges.pods(),
+            copy_queue: self.copy_queue.clone(),
             reserve_bytes: self.folder.reserve_bytes,
             is_disk_full: self.folder.meter.is_full.clone(),
             ..crate::options::edge(&self.options.config.edge, self.budgets(), dir, labels)
@@ -213,7 +217,16 @@ impl Process {
         listeners: Vec<TcpListener>,
         routes: Routes,
     ) {
-        let router = self.endpoints.guard().protect(routes);
+        self.serve_protected(name, listeners, self.endpoints.guard().protect(routes));
+    }
+
+    /// Starts an HTTP server with a router that checks API keys itself.
+    pub(crate) fn serve_protected(
+        &mut self,
+        name: &'static str,
+        listeners: Vec<TcpListener>,
+        router: axum::Router,
+    ) {
         let tls = self.endpoints.protection().tls.clone();
         let options = http::Options { tls, ..http::Options::default() };
         self.stages.input.spawn(name, |shutdown| http::serve(listeners, router, options, shutdown));

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -21,12 +21,14 @@ use tributary_rules::{AlertmanagerClient, AlertmanagerTarget};
 use tributary_runtime::{Cause, Outcome};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The one address of an Alertmanager behind a proxy, which resolves the name itself.
+/// The one address of an Alertmanager behind a proxy, which resolves the name itself, and that of a
+/// webhook, which has to get each alert only once.
 const BEHIND_PROXY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 struct Client {
     config: Alertmanager,
     url: Uri,
+    is_webhook: bool,
     /// The endpoint of each address. `addresses` removes those that are gone.
     endpoints: Mutex<BTreeMap<SocketAddr, Arc<Endpoint>>>,
 }
@@ -36,13 +38,27 @@ pub(crate) fn alerts_url(config: &Alertmanager) -> String {
 }
 
 pub(crate) fn alertmanager_target(config: &Alertmanager) -> Result<AlertmanagerTarget> {
-    let url = alerts_url(config).parse()?;
-    let client = Client { url, config: config.clone(), endpoints: Mutex::default() };
+    target(config, &alerts_url(config), false)
+        .with_context(|| format!("the Alertmanager {}", config.url))
+}
+
+pub(crate) fn webhook_target(config: &Alertmanager) -> Result<AlertmanagerTarget> {
+    let url: Uri = config.url.parse()?;
+    // The path of a webhook is often its secret, and logs and metrics name the target.
+    let name = format!("the webhook at {}", url.host().unwrap_or_default());
+    let target = target(config, &config.url, true).context(name.clone())?;
+    Ok(AlertmanagerTarget { url: name, ..target })
+}
+
+fn target(config: &Alertmanager, url: &str, is_webhook: bool) -> Result<AlertmanagerTarget> {
+    let url = url.parse()?;
+    let client = Client { url, config: config.clone(), is_webhook, endpoints: Mutex::default() };
     // A file that cannot be read is reported at the start.
     client.endpoint(BEHIND_PROXY)?;
     Ok(AlertmanagerTarget {
         url: config.url.clone(),
         tenants: config.tenants.clone(),
+        is_webhook,
         client: Arc::new(client),
     })
 }
@@ -52,7 +68,7 @@ impl AlertmanagerClient for Client {
     /// The addresses of the name: those of IPv4, if it has any, since a machine with both kinds
     /// would get each alert twice.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        if !self.config.proxy_url.is_empty() {
+        if self.is_webhook || !self.config.proxy_url.is_empty() {
             return Ok(vec![BEHIND_PROXY]);
         }
         let port = self.url.port_u16().unwrap_or(if is_https(&self.config.url) { 443 } else { 80 });
@@ -100,10 +116,14 @@ impl Client {
             Entry::Vacant(new) => {
                 let host = self.host().to_owned();
                 let settings = self.config.endpoint_settings();
+                let has_proxy = !self.config.proxy_url.is_empty();
                 let endpoint =
                     Endpoint::with_client(&self.url.to_string(), settings, move |client| {
-                        if address == BEHIND_PROXY {
+                        if has_proxy {
                             client
+                        } else if address == BEHIND_PROXY {
+                            // The proxy of a site is in the way when the site is cut off.
+                            client.no_proxy()
                         } else {
                             client.no_proxy().resolve(&host, address)
                         }

@@ -101,6 +101,7 @@ fn exchanges() -> Vec<Exchange> {
         ),
         exchange(ListProducers::default(), ResponseKind::ListProducers, [EdgeProducers::default()]),
         exchange(ReportLoss::default(), ResponseKind::ReportLoss, [Empty {}]),
+        exchange(UpdateCopy::default(), ResponseKind::UpdateCopy, [CopyUpdate::default()]),
         exchange(Identify {}, ResponseKind::Identify, [identity]),
         exchange(Status {}, ResponseKind::Status, [BYTES]),
         exchange(

@@ -76,6 +76,7 @@ requests! {
         |request, answer| (answer.elected.len() == request.candidates.len()).then_some(answer);
     ListProducers(ListProducers) -> EdgeProducers = |_, answer| Some(answer);
     ReportLoss(ReportLoss) -> Empty = |_, answer| Some(answer);
+    UpdateCopy(UpdateCopy) -> CopyUpdate = |_, answer| Some(answer);
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
     Status(Status) -> Bytes = |_, answer| Some(answer);
     ReadShards(ReadShards) -> read_response::Outcome =

@@ -7,9 +7,10 @@ use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::{error, warn};
 use tributary_metadata::{DataLoss, LossCause, MetadataCommand};
-use tributary_proto::link::{EdgeProducers, ListProducers, ReportLoss, ShardProgress};
+use tributary_proto::link::{EdgeProducers, Levels, ListProducers, ReportLoss, ShardProgress};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_store::Consensus;
+use tributary_store::DeleteRequest;
 
 use crate::cluster::handle::Cluster;
 use crate::error::ReplicationError;
@@ -17,6 +18,8 @@ use crate::replication::raft_groups::ChangeError;
 
 /// A watermark that is further ahead of the cluster time is from a clock that is wrong.
 const MAX_WATERMARK_LEAD_MS: i64 = 10_000;
+/// The latest end of a window that is open now, relative to the clock.
+const OPEN_WINDOW_MS: i64 = 60_000;
 /// The beginning of 2026. No release existed then, so an earlier watermark is from a wrong clock.
 const EARLIEST_WATERMARK_MS: i64 = 1_767_225_600_000;
 
@@ -90,6 +93,19 @@ impl Shards for Cluster {
 }
 
 impl Cluster {
+    /// Logs a delete for the local copies of edges. It has to come before the delete itself.
+    pub async fn log_delete(&self, request: &DeleteRequest) -> Result<(), ChangeError> {
+        if self.membership().level < Levels::LOCAL_COPIES || self.metadata().edges.is_empty() {
+            return Ok(());
+        }
+        // A copy applies the delete later, and must keep what has arrived after the open window.
+        let mut request = request.clone();
+        let latest_ms = self.now_ms() + OPEN_WINDOW_MS;
+        request.range.to_ms = request.range.to_ms.min(latest_ms).max(request.range.from_ms);
+        let request = request.encode().into();
+        Box::pin(self.change_without_record(MetadataCommand::LogDelete { request })).await
+    }
+
     /// Records a loss in the cluster metadata, unless that has it.
     pub async fn record_loss(&self, loss: DataLoss) -> Result<(), ChangeError> {
         // After a restore, all edges report about the same for each shard.

@@ -54,6 +54,7 @@ impl ReplicaService {
             | RequestKind::Usage(_)
             | RequestKind::CompareRequests(_)
             | RequestKind::ShareNames(_)
+            | RequestKind::UpdateCopy(_)
             | RequestKind::CountLabelSets(_)
             | RequestKind::FetchCa(_)
             | RequestKind::CloseEdges(_) => {

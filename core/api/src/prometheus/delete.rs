@@ -108,6 +108,8 @@ fn no_series() -> Matcher {
 }
 
 async fn delete(api: &TenantApi, request: DeleteRequest) -> Result<(), ApiError> {
+    let logged = api.storage().cluster.log_delete(&request).await;
+    logged.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?;
     let mut attempt = 1;
     loop {
         match api.storage().cluster.store().delete(request.clone()).await {

@@ -137,6 +137,7 @@ impl QueryRequest {
         if is_empty {
             infos.extend(names_of_others(&self.query, &api.storage().naming));
         }
+        infos.extend(api.options().edge_view.clone());
         let mut close = String::from("}");
         if self.has_stats {
             let stats = serde_json::to_string(&Stats::new(current_report(), samples));

@@ -51,6 +51,8 @@ pub(crate) struct ServerSettings<'a> {
     logs_url: &'a str,
     names: MetricNames<'a>,
     functions: Vec<&'a str>,
+    /// If the server is an edge, the sentence which says that it shows only its own data.
+    edge_view: Option<&'a str>,
 }
 
 #[derive(Serialize, TS)]
@@ -140,6 +142,7 @@ pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
             status,
         },
         functions: tributary_query::function_names(),
+        edge_view: api.options().edge_view.as_deref(),
     };
     success(data, &[], &[])
 }

@@ -3,7 +3,7 @@
 //! An edge changes its core after the response `Elsewhere`. So a core gives that response only for
 //! reasons of its own, and never because one shard is unavailable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -15,16 +15,18 @@ use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
-use tributary_model::Feed;
 use tributary_model::codec::DecodeError;
+use tributary_model::{Feed, Tenant};
 use tributary_proto::link::{
-    BundleResponse, CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, Levels,
-    ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions, ShareNames,
-    Watch, WatchResponse,
+    BundleResponse, CommandResponse, CopyUpdate, ElectReplicas, Empty, Hello, HelloResponse,
+    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions,
+    ShareNames, UpdateCopy, Watch, WatchResponse,
 };
 use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards};
 use tributary_raft::{ChangeError, Cluster, ReplicationError};
+use tributary_rules::Rules;
 use tributary_runtime::off_runtime_if_large;
+use tributary_store::DeleteRequest;
 use tributary_wal::message::{decode_message, inflated_bundle_bytes, inflated_bytes};
 use tributary_wal::packed_bundle::messages_of;
 
@@ -241,6 +243,30 @@ impl EdgeService<'_> {
         self.admit(&request.cluster, edge).await?;
         self.cluster.report_loss(edge, request).await.map_err(EdgeRejection::Unavailable)?;
         Ok(ResponseKind::ReportLoss(Empty {}))
+    }
+
+    pub(crate) async fn update_copy(
+        &self,
+        request: UpdateCopy,
+        rules: &Rules,
+    ) -> Answered<ResponseKind> {
+        let edge = edge_id(&request.edge)?;
+        self.check_quorum()?;
+        self.admit(&request.cluster, edge).await?;
+        let tenants = request.tenants.iter().filter_map(|name| Tenant::new(name).ok()).collect();
+        let log = self.cluster.metadata().delete_log();
+        let deletes = log.since(request.next_delete.unwrap_or(log.next()));
+        let is_wanted = |encoded: &&Bytes| {
+            DeleteRequest::decode(encoded)
+                .is_ok_and(|delete| BTreeSet::contains(&tenants, &delete.tenant))
+        };
+        Ok(ResponseKind::UpdateCopy(CopyUpdate {
+            rules: rules.for_local_copy(&tenants, request.rules_version),
+            deletes: deletes.into_iter().flatten().filter(is_wanted).cloned().collect(),
+            next_delete: log.next(),
+            has_missed_deletes: deletes.is_none(),
+            is_unhealed: rules.is_unhealed(edge, &tenants),
+        }))
     }
 
     fn shard(&self, number: u32) -> Answered<ShardId> {

@@ -27,6 +27,18 @@ use crate::steps::Steps;
 const MAX_SOURCES: usize = 256;
 /// The functions whose result rises with their argument.
 const RISING: [&str; 7] = ["ceil", "floor", "exp", "sqrt", "ln", "log2", "log10"];
+/// The labels that usually say where a series comes from.
+const ORIGINS: [&str; 9] = [
+    "region",
+    "zone",
+    "site",
+    "cluster",
+    "namespace",
+    "service",
+    "service_name",
+    "job",
+    "instance",
+];
 
 #[derive(Clone, Debug, Default)]
 pub struct Lineage {
@@ -318,7 +330,9 @@ fn binary(
 }
 
 fn bias_of_arithmetic(op: Arithmetic, left: &Operand, right: &Operand) -> Bias {
-    let [one, other] = [left.lineage.bias, right.lineage.bias];
+    // Consumers and producers have different metrics, and may be at different sites.
+    let tells_apart = |label: &str| label == METRIC_NAME && op == Arithmetic::Sub;
+    let [one, other] = biases(&left.lineage, &right.lineage, tells_apart);
     let bias = match op {
         Arithmetic::Add => return one.with(other),
         Arithmetic::Sub => return one.minus(other),
@@ -337,12 +351,28 @@ fn bias_of_arithmetic(op: Arithmetic, left: &Operand, right: &Operand) -> Bias {
 
 /// The bias of the comparison's truth, as 0 or 1.
 fn bias_of_comparison(op: Comparison, left: &Operand, right: &Operand) -> Bias {
-    let bias = left.lineage.bias.divided_by(right.lineage.bias);
+    let [one, other] = biases(&left.lineage, &right.lineage, |_| false);
+    let bias = one.divided_by(other);
     match op {
         Comparison::Greater | Comparison::GreaterOrEqual => bias,
         Comparison::NotEqual if right.constant == Some(0.0) => bias,
         Comparison::Less | Comparison::LessOrEqual => bias.negated(),
         Comparison::Equal | Comparison::NotEqual => bias.scrambled(),
+    }
+}
+
+/// The biases of two operands. Two sums lack the same series only if they select the same origins,
+/// and the same values of the labels that `tells_apart` adds.
+fn biases(left: &Lineage, right: &Lineage, tells_apart: impl Fn(&str) -> bool) -> [Bias; 2] {
+    let origins = |lineage: &Lineage| {
+        let matchers = lineage.sources.iter().flat_map(|source| &source.matchers);
+        let of_origins = matchers
+            .filter(|matcher| ORIGINS.contains(&matcher.name()) || tells_apart(matcher.name()));
+        BTreeSet::from_iter(of_origins.map(Matcher::to_string))
+    };
+    match [left.bias, right.bias] {
+        [Bias::Low { .. }, Bias::Low { .. }] if origins(left) != origins(right) => [Bias::Any; 2],
+        both => both,
     }
 }
 

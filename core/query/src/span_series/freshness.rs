@@ -66,10 +66,11 @@ impl SpanSeries {
         self
     }
 
-    /// Returns a source that does not warn of lost data, for readers that wait while there are
+    /// Returns a source that does not warn of lost or unhealed data, for readers that wait while there are
     /// warnings.
     #[must_use]
     pub fn ignoring_losses(mut self) -> Self {
+        self.options.unhealed = Arc::new(|_| BTreeMap::new());
         self.options.losses = Arc::new(|_, _| Vec::new());
         self
     }

@@ -11,6 +11,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_model::rfc3339;
 use tributary_proto::EdgeId;
 use tributary_store::Completeness;
 
@@ -91,18 +92,30 @@ impl Lag {
         let mut warnings = Vec::new();
         let Selection { tenant, matchers, end, .. } = selection;
         let recorded_from = LazyCell::new(|| (options.recorded_from)(tenant, matchers));
-        for (edge, watermark) in overdue {
+        let feeds = |edge, selectors: &[Vec<_>]| {
             let feed = (options.feed)(edge);
-            let feeds = |matchers: &Vec<_>| {
-                !FedSeries::select(&feed, tenant, matchers, &options.naming).is_empty()
-            };
+            let selected = |matchers| FedSeries::select(&feed, tenant, matchers, &options.naming);
+            selectors.iter().any(|matchers| !selected(matchers).is_empty())
+        };
+        let own = std::slice::from_ref(matchers);
+        let mut unhealed = (options.unhealed)(tenant);
+        for (edge, watermark) in overdue {
             if watermark < now_ms - MAX_HOLD_MS {
-                let selectors = recorded_from.as_deref().unwrap_or(std::slice::from_ref(matchers));
-                if selectors.iter().any(feeds) {
+                unhealed.remove(&edge);
+                if feeds(edge, recorded_from.as_deref().unwrap_or(own)) {
                     warnings.push(warning(&(options.edge_name)(edge), watermark, now_ms.min(*end)));
                 }
-            } else if feeds(matchers) {
+            } else if feeds(edge, own) {
                 complete_to = complete_to.min(Some(watermark));
+            }
+        }
+        for (edge, from_ms) in unhealed {
+            if from_ms <= *end && feeds(edge, recorded_from.as_deref().unwrap_or_default()) {
+                warnings.push(format!(
+                    "edge {} was late: its data since {} is missing from this answer until the rules are evaluated again",
+                    (options.edge_name)(edge),
+                    rfc3339::format(from_ms),
+                ));
             }
         }
         Lag { complete_to, warnings }

@@ -51,7 +51,7 @@ mod statistics;
 mod sums;
 mod task;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -115,6 +115,8 @@ pub struct Options {
     pub feed: EdgeFeed,
     /// The selectors from which rules compute the series of a selector, if they write them.
     pub recorded_from: RecordedFrom,
+    /// The edges without which rules were evaluated, each with the time from which on.
+    pub unhealed: UnhealedOutages,
     /// The warnings about data that the cluster has lost between two times.
     pub losses: LossWarnings,
     /// Wraps these tasks, for example to count their memory.
@@ -138,6 +140,7 @@ impl Default for Options {
             edge_name: Arc::new(|edge| edge.to_string()),
             feed: Arc::new(|_| Feed::unreported("").into()),
             recorded_from: Arc::new(|_, _| None),
+            unhealed: Arc::new(|_| BTreeMap::new()),
             losses: Arc::new(|_, _| Vec::new()),
             wrap_task: Arc::new(|task| task),
         }
@@ -148,6 +151,7 @@ pub type ConfiguredBounds = Arc<dyn Fn(&Tenant) -> Option<Vec<u64>> + Send + Syn
 pub type NotAwaited = Arc<dyn Fn() -> BTreeSet<EdgeId> + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
 pub type EdgeFeed = Arc<dyn Fn(EdgeId) -> Arc<Feed> + Send + Sync>;
+pub type UnhealedOutages = Arc<dyn Fn(&Tenant) -> BTreeMap<EdgeId, i64> + Send + Sync>;
 pub type RecordedFrom = Arc<dyn Fn(&Tenant, &[Matcher]) -> Option<Vec<Vec<Matcher>>> + Send + Sync>;
 pub type LossWarnings = Arc<dyn Fn(i64, i64) -> Vec<String> + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;

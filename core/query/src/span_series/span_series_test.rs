@@ -409,10 +409,10 @@ async fn late_edge_does_not_limit_completeness_and_is_named_in_a_warning() {
     world.ship(2, DeltaSet::default(), T - 300_000).await;
     let spans = World::spans("default", "a", &Layout::default(), &[(T + 10_000, 1)]);
     world.ship(1, spans, T + 10_000).await;
-    let answer = world.select("default", CALLS, T, T + 20_000).await;
+    let answer = world.select("default", CALLS, T, T + 10_000).await;
     assert_eq!(answer.series[0].complete_to, Some(T + 10_000));
     assert_eq!(answer.warnings.len(), 1);
-    assert!(answer.warnings[0].starts_with(&format!("edge {} is 320 s behind", EdgeId([2; 16]))));
+    assert!(answer.warnings[0].starts_with(&format!("edge {} is 310 s behind", EdgeId([2; 16]))));
 }
 
 #[tokio::test]

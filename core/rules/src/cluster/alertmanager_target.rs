@@ -16,6 +16,9 @@ pub struct AlertmanagerTarget {
     pub url: String,
     /// The tenants whose alerts it gets. If the list is empty, it gets those of all tenants.
     pub tenants: Vec<String>,
+    /// Whether it is a webhook of a local copy. That gets what an Alertmanager would send to it: a
+    /// request when an alert fires, and one when it is resolved.
+    pub is_webhook: bool,
     pub client: Arc<dyn AlertmanagerClient>,
 }
 
@@ -24,7 +27,7 @@ pub trait AlertmanagerClient: Send + Sync {
     /// Resolves the Alertmanager's name.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>>;
 
-    /// Posts a JSON list of alerts to one address. Connecting can take long, and another core may
+    /// Posts alerts as JSON to one address. Connecting can take long, and another core may
     /// become the evaluator meanwhile. So the client awaits `may_send` once it is connected, and
     /// fails without sending the body if that is false.
     async fn post(

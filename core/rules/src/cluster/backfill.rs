@@ -10,6 +10,9 @@ use super::scheduled_group::ScheduledGroup;
 use crate::definition::Rule;
 use crate::evaluation::Gap;
 
+/// The key of the outages that no backfill heals yet.
+pub(crate) const OUTAGES: &str = "outages";
+
 /// Edges, each with the time from which on rules were evaluated without its data.
 pub type Outages = BTreeMap<EdgeId, i64>;
 

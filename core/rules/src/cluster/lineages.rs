@@ -24,7 +24,8 @@ pub(crate) struct Lineages {
 struct RuleLineage {
     /// The lineage of the series that the rule writes, or of its alerts.
     lineage: Lineage,
-    reads_results: bool,
+    /// How much later than the data the results of rules that it reads can be, if it reads any.
+    input_delay_ms: Option<i64>,
 }
 
 impl Lineages {
@@ -44,22 +45,18 @@ impl Lineages {
         }
         // The second round is for rules that read the results of later ones.
         for (scheduled, (_, rule)) in rules.iter().chain(&rules) {
-            all.rules.insert(scheduled.id_of(rule), all.analyse(rule));
+            all.rules.insert(scheduled.id_of(rule), all.analyse(scheduled, rule));
         }
         all
     }
 
     /// The lineage of the series that a selector reads, if the evaluator provides them.
     pub(crate) fn of_selector(&self, selector: &[Matcher]) -> Option<Lineage> {
-        let is_name =
-            |matcher: &&Matcher| matcher.name() == METRIC_NAME && matcher.op() == MatchOp::Equal;
-        let metric = selector.iter().find(is_name)?.value();
-        if [THRESHOLD_METRIC, INCIDENTS].contains(&metric) {
+        if metric_of(selector).is_some_and(|metric| [THRESHOLD_METRIC, INCIDENTS].contains(&metric))
+        {
             return Some(Lineage::default());
         }
-        let writers =
-            self.writers.get(metric)?.iter().map(|(of, index)| (of, &of.group.rules[*index]));
-        let lineages = writers.filter(|(_, rule)| rule.may_match(selector)).map(|(of, rule)| {
+        let lineages = self.writers_of(selector).map(|(of, rule)| {
             let known = self.rules.get(&of.id_of(rule));
             known.map(|known| known.lineage.clone().selected_by(selector)).unwrap_or_default()
         });
@@ -79,19 +76,41 @@ impl Lineages {
         fed
     }
 
-    /// Whether a rule reads the results of rules.
-    pub(crate) fn reads_results(&self, id: u64) -> bool {
-        self.rules.get(&id).is_some_and(|rule| rule.reads_results)
+    /// How much later than the data the results that a rule reads can be. `None` if it reads no
+    /// results of rules.
+    pub(crate) fn input_delay_ms(&self, id: u64) -> Option<i64> {
+        self.rules.get(&id)?.input_delay_ms
     }
 
-    fn analyse(&self, rule: &Rule) -> RuleLineage {
-        let mut reads_results = false;
+    fn writers_of<'a>(
+        &'a self,
+        selector: &'a [Matcher],
+    ) -> impl Iterator<Item = (&'a ScheduledGroup, &'a Rule)> {
+        let writers = metric_of(selector).and_then(|metric| self.writers.get(metric));
+        let writers = writers.into_iter().flatten();
+        let rules = writers.map(|(of, index)| (&**of, &of.group.rules[*index]));
+        rules.filter(|(_, rule)| rule.may_match(selector))
+    }
+
+    fn analyse(&self, scheduled: &ScheduledGroup, rule: &Rule) -> RuleLineage {
+        let mut input_delay_ms = None;
         let lineage = Lineage::of(&rule.query, &mut |selector| {
-            self.of_selector(selector).inspect(|_| reads_results = true)
+            let delays = self.writers_of(selector).map(|(of, input)| {
+                let own_ms = if of.key == scheduled.key { 0 } else { of.group.interval_ms };
+                own_ms + self.input_delay_ms(of.id_of(input)).unwrap_or(0)
+            });
+            input_delay_ms = input_delay_ms.max(delays.max());
+            self.of_selector(selector)
         });
         // Such a rule fails whenever it is evaluated.
         let lineage = lineage.unwrap_or_default();
         let own_labels = rule.labels.keys().map(String::as_str).chain([ALERT_NAME, ALERT_STATE]);
-        RuleLineage { lineage: lineage.without_labels(own_labels), reads_results }
+        RuleLineage { lineage: lineage.without_labels(own_labels), input_delay_ms }
     }
+}
+
+fn metric_of(selector: &[Matcher]) -> Option<&str> {
+    let is_name =
+        |matcher: &&Matcher| matcher.name() == METRIC_NAME && matcher.op() == MatchOp::Equal;
+    selector.iter().find(is_name).map(Matcher::value)
 }

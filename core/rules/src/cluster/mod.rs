@@ -9,29 +9,34 @@ mod encoding;
 pub(crate) mod health;
 pub(crate) mod incidents;
 pub(crate) mod lineages;
+mod local_copies;
 pub(crate) mod remote_write_target;
 pub(crate) mod scheduled_group;
+pub(crate) mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::sync::watch;
 use tracing::error;
 use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
 use tributary_model::{Naming, Tenant};
+use tributary_proto::link::Levels;
 use tributary_query::report::SlowQueries;
-use tributary_query::span_series::RecordedFrom;
+use tributary_query::span_series::{RecordedFrom, UnhealedOutages};
 use tributary_raft::{ChangeError, Cluster};
 use tributary_runtime::{Clock, off_runtime};
 
 use self::alertmanager_target::AlertmanagerTarget;
-use self::backfill::{Backfill, RuleFilter};
+use self::backfill::{Backfill, OUTAGES, Outages, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile};
 use self::document::{DocumentError, Kind, pack, unpack};
 use self::encoding::proto::StoredFile;
 use self::remote_write_target::RemoteWriteTarget;
 use self::scheduled_group::ScheduledGroup;
+use self::takeover::Takeover;
 use crate::definition::{InvalidFile, RuleGroup, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
 use crate::slo::{self, InvalidObjectives, Objectives, Thresholds};
@@ -63,6 +68,8 @@ pub struct Options {
     pub alertmanagers: Vec<AlertmanagerTarget>,
     /// The servers to which the evaluator sends series.
     pub remote_write: Vec<RemoteWriteTarget>,
+    /// It is set in the local copy of an edge, which notifies only in place of its cores.
+    pub takeover: Option<watch::Receiver<Takeover>>,
 }
 
 impl Default for Options {
@@ -78,6 +85,7 @@ impl Default for Options {
             slow_queries: SlowQueries::default(),
             alertmanagers: Vec::new(),
             remote_write: Vec::new(),
+            takeover: None,
         }
     }
 }
@@ -163,9 +171,19 @@ impl Rules {
         })
     }
 
+    /// Tells queries which edges the recorded series of a tenant lack.
+    pub fn unhealed_outages(self: &Arc<Self>) -> UnhealedOutages {
+        let rules = self.clone();
+        Arc::new(move |tenant| {
+            let mut outages = rules.outages();
+            outages.extend(rules.healing(tenant).outages);
+            outages
+        })
+    }
+
     /// Adds or replaces rule files: all of them, or none.
     pub async fn apply(&self, tenant: &Tenant, files: Vec<FileChange>) -> Result<(), RulesError> {
-        self.put_files(checked(tenant, files, false)?).await
+        self.put_files(self.checked(tenant, files, false)?).await
     }
 
     /// Adds or replaces the rule files of a configuration, by tenant, and deletes those of an
@@ -173,7 +191,7 @@ impl Rules {
     pub async fn configure(&self, files: Vec<(Tenant, Vec<FileChange>)>) -> Result<(), RulesError> {
         let mut changes = std::collections::BTreeMap::new();
         for (tenant, files) in files {
-            changes.extend(checked(&tenant, files, true)?);
+            changes.extend(self.checked(&tenant, files, true)?);
         }
         for (key, file) in &*self.cluster.metadata().rule_files {
             if unpack(file).is_ok_and(|file: StoredFile| file.is_configured) {
@@ -181,6 +199,37 @@ impl Rules {
             }
         }
         if changes.is_empty() { Ok(()) } else { self.put_files(changes).await }
+    }
+
+    fn checked(
+        &self,
+        tenant: &Tenant,
+        files: Vec<FileChange>,
+        is_configured: bool,
+    ) -> Result<DocumentChanges, RulesError> {
+        files.iter().try_for_each(|file| check_name(&file.name))?;
+        let parsed = files.iter().map(|file| parse_file(&file.name, &file.text));
+        let mut is_for_edges = false;
+        let mut invalid = Vec::new();
+        for groups in off_runtime(|| Vec::from_iter(parsed)) {
+            match groups {
+                Ok(groups) => is_for_edges |= groups.iter().any(|group| group.on_edges),
+                Err(error) => invalid.push(error),
+            }
+        }
+        if !invalid.is_empty() {
+            return Err(RulesError::InvalidFiles(invalid));
+        }
+        if is_for_edges && self.cluster.membership().level < Levels::LOCAL_COPIES {
+            return Err(RulesError::Invalid(
+                "release 0.1.0 cannot read the field on_edges: first run 'tributary ctl upgrade finish'"
+                    .into(),
+            ));
+        }
+        let change = |FileChange { name, text }| {
+            (Kind::File.key(tenant, &name), Some(pack(&StoredFile { text, is_configured })))
+        };
+        Ok(files.into_iter().map(change).collect())
     }
 
     pub async fn delete(&self, tenant: &Tenant, names: &[String]) -> Result<(), RulesError> {
@@ -312,6 +361,12 @@ impl Rules {
         own
     }
 
+    /// The outages that no backfill heals yet.
+    pub(crate) fn outages(&self) -> Outages {
+        let saved = self.cluster.rule_states().states.get(OUTAGES).cloned();
+        saved.and_then(|saved| unpack(&saved).ok()).unwrap_or_default()
+    }
+
     /// The backfill that is healing outages for a tenant. It has no outages if there is none.
     pub(crate) fn healing(&self, tenant: &Tenant) -> Backfill {
         let saved = self.cluster.rule_states().states.get(&Kind::Healing.key(tenant, "")).cloned();
@@ -438,23 +493,6 @@ impl Rules {
 fn thresholds(files: &Documents, tenant: &Tenant) -> Thresholds {
     let document = files.get(&Kind::File.key(tenant, THRESHOLDS_FILE));
     document.and_then(|document| unpack(document).ok()).unwrap_or_default()
-}
-
-fn checked(
-    tenant: &Tenant,
-    files: Vec<FileChange>,
-    is_configured: bool,
-) -> Result<DocumentChanges, RulesError> {
-    files.iter().try_for_each(|file| check_name(&file.name))?;
-    let invalid = files.iter().filter_map(|file| parse_file(&file.name, &file.text).err());
-    let invalid = off_runtime(|| Vec::from_iter(invalid));
-    if !invalid.is_empty() {
-        return Err(RulesError::InvalidFiles(invalid));
-    }
-    let change = |FileChange { name, text }| {
-        (Kind::File.key(tenant, &name), Some(pack(&StoredFile { text, is_configured })))
-    };
-    Ok(files.into_iter().map(change).collect())
 }
 
 fn check_name(name: &str) -> Result<(), RulesError> {

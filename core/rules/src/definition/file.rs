@@ -73,6 +73,10 @@ impl Checker {
             )
         });
         let query_offset_ms = self.duration("query_offset", &fields.query_offset);
+        let on_edges = fields.on_edges.and_then(|text| {
+            self.check(&text, "on_edges", text.value.parse().map_err(|_| "give true or false"))
+        });
+        let on_edges = on_edges.unwrap_or(false);
         let labels = fields.labels.unwrap_or_default();
         let mut rules = Vec::new();
         let mut ids = BTreeSet::new();
@@ -86,7 +90,7 @@ impl Checker {
             rules.push(rule);
         }
         let limit = limit.and_then(|limit| limit.try_into().ok()).unwrap_or(0);
-        RuleGroup { name, interval_ms, query_offset_ms, limit, rules, is_silent: false }
+        RuleGroup { name, interval_ms, query_offset_ms, limit, on_edges, rules, is_silent: false }
     }
 
     fn rule(&mut self, rule: Spanned<RuleFields>, mut labels: TextMap) -> Rule {

@@ -27,6 +27,8 @@ pub struct RuleGroup {
     pub query_offset_ms: i64,
     /// The number of series or alerts above which a rule fails. Zero means no limit.
     pub limit: usize,
+    /// Whether the edges that keep a local copy evaluate it too.
+    pub on_edges: bool,
     pub rules: Vec<Rule>,
     /// Whether its alerts only show in the API, and are not sent.
     pub is_silent: bool,

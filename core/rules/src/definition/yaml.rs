@@ -63,6 +63,7 @@ mapping!(GroupFields {
     query_offset "query_offset": Text,
     limit "limit": Text,
     labels "labels": TextMap,
+    on_edges "on_edges": Text,
     rules "rules": Vec<Spanned<RuleFields>>,
 });
 

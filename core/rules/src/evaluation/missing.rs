@@ -25,6 +25,8 @@ pub(crate) struct LateEdge {
     pub(crate) name: String,
     /// The first time for which data is missing.
     pub(crate) watermark_ms: i64,
+    /// How long after its watermark the edge's last data may have reached the rule.
+    pub(crate) reach_ms: i64,
     /// The sources of the rule, each with the series of this edge that it may read.
     pub(crate) fed: Vec<(Source, FedSeries)>,
 }
@@ -48,7 +50,7 @@ impl MissingData {
     /// `margin_ms` after an edge's last data has not come from that edge.
     pub(super) fn holds(&self, alert: &Alert, time_ms: i64, margin_ms: i64) -> bool {
         let may_come_from = |edge: &LateEdge| {
-            alert.active_ms < edge.watermark_ms.saturating_add(margin_ms)
+            alert.active_ms < edge.watermark_ms.saturating_add(edge.reach_ms + margin_ms)
                 && edge.sources(&alert.labels).next().is_some()
         };
         self.holds_alerts || (alert.is_firing() && self.holding(time_ms).any(may_come_from))

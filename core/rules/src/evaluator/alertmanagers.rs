@@ -15,17 +15,20 @@ use futures::StreamExt;
 use futures::future::{AbortHandle, abortable, join_all};
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use serde_json::json;
-use tokio::sync::Notify;
+use serde_json::{Value, json};
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_model::{Labels, Tenant, rfc3339};
-use tributary_runtime::{Backoff, Metric, Outcome, metrics};
+use tributary_runtime::{Backoff, Clock, Metric, Outcome, metrics};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::notification::Notification;
 use super::role::RoleCheck;
+use super::standby::Standby;
 use crate::cluster::Options;
 use crate::cluster::alertmanager_target::AlertmanagerTarget;
+use crate::cluster::takeover::Takeover;
 use crate::template::{External, query_link};
 
 /// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped;
@@ -38,10 +41,18 @@ const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 /// How often a name is resolved while it has no address.
 const RESOLVE_BACKOFF: Duration = Duration::from_secs(2);
 
+/// How often a local copy looks which of its notifications are due.
+const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The queues of all Alertmanagers. The evaluator fills them, and [`run`](Self::run) empties them.
 pub struct Alertmanagers {
     external: External,
     targets: Vec<Target>,
+    takeover: Option<watch::Receiver<Takeover>>,
+    /// With a `takeover`, notifications wait here.
+    standby: Arc<Mutex<Standby>>,
+    /// The role under which the latest of them was evaluated.
+    standby_role: Mutex<Option<Arc<dyn RoleCheck>>>,
 }
 
 /// One entry of the configuration.
@@ -82,7 +93,7 @@ struct Waiting {
 }
 
 impl Alertmanagers {
-    pub fn new(options: &Options) -> Arc<Self> {
+    pub fn new(options: &Options, standby: Arc<Mutex<Standby>>) -> Arc<Self> {
         let target = |config: &AlertmanagerTarget| Target {
             config: config.clone(),
             queues: Mutex::default(),
@@ -92,12 +103,28 @@ impl Alertmanagers {
         Arc::new(Alertmanagers {
             external: options.external.clone(),
             targets: options.alertmanagers.iter().map(target).collect(),
+            takeover: options.takeover.clone(),
+            standby,
+            standby_role: Mutex::default(),
         })
     }
 
     /// Delivers alerts, and never returns. Dropping the future cancels all requests.
-    pub async fn run(self: Arc<Self>) {
-        join_all(Vec::from_iter(self.targets.iter().map(Target::follow_addresses))).await;
+    pub async fn run(self: Arc<Self>, clock: Arc<dyn Clock>) {
+        let deliveries =
+            join_all(Vec::from_iter(self.targets.iter().map(Target::follow_addresses)));
+        let standby = async {
+            while let Some(takeover) = &self.takeover {
+                sleep(STANDBY_INTERVAL).await;
+                let now_ms = clock.now_ms();
+                let Some(role) = self.standby_role.lock().clone() else { continue };
+                let due = self.standby.lock().take_due(*takeover.borrow(), now_ms);
+                for (notification, has_changed) in due {
+                    self.queue(&role, &notification, has_changed.then_some(now_ms));
+                }
+            }
+        };
+        tokio::join!(deliveries, standby);
         std::future::pending::<()>().await;
     }
 
@@ -111,13 +138,33 @@ impl Alertmanagers {
         if self.targets.is_empty() {
             return;
         }
-        for notification in notifications {
-            let (labels, alert) = self.encode(notification);
-            for target in self.targets.iter().filter(|target| target.takes(&notification.tenant)) {
-                let queues = target.queues.lock();
-                let full = queues.values().filter(|queue| !queue.push(role, &labels, &alert));
-                target.metrics.dropped.add(full.count() as u64 + u64::from(queues.is_empty()));
-            }
+        if self.takeover.is_some() {
+            *self.standby_role.lock() = Some(role.clone());
+            let mut standby = self.standby.lock();
+            notifications.iter().for_each(|notification| standby.add(notification.clone()));
+        } else {
+            notifications.iter().for_each(|notification| self.queue(role, notification, None));
+        }
+    }
+
+    /// `changed_ms` is the time if the alert has just fired or was resolved. Webhooks get no others.
+    fn queue(
+        &self,
+        role: &Arc<dyn RoleCheck>,
+        notification: &Notification,
+        changed_ms: Option<i64>,
+    ) {
+        let (labels, alert) = self.to_json(notification);
+        let for_alertmanagers = Arc::from(alert.to_string());
+        for target in self.targets.iter().filter(|target| target.takes(&notification.tenant)) {
+            let encoded = match changed_ms {
+                _ if !target.config.is_webhook => Arc::clone(&for_alertmanagers),
+                Some(now_ms) => self.for_webhook(&alert, notification.ends_ms > now_ms),
+                None => continue,
+            };
+            let queues = target.queues.lock();
+            let full = queues.values().filter(|queue| !queue.push(role, &labels, &encoded));
+            target.metrics.dropped.add(full.count() as u64 + u64::from(queues.is_empty()));
         }
     }
 
@@ -135,7 +182,7 @@ impl Alertmanagers {
     }
 
     /// Returns the labels and the JSON of an alert.
-    fn encode(&self, notification: &Notification) -> (Labels, Arc<str>) {
+    fn to_json(&self, notification: &Notification) -> (Labels, Value) {
         let Notification { labels, annotations, starts_ms, ends_ms, query, .. } = notification;
         let labels = Labels::from_pairs(self.external.labels.iter().chain(labels.iter()));
         let alert = json!({
@@ -145,7 +192,32 @@ impl Alertmanagers {
             "endsAt": rfc3339::format(*ends_ms),
             "generatorURL": self.external.url.clone() + &query_link(query, true),
         });
-        (labels, alert.to_string().into())
+        (labels, alert)
+    }
+
+    /// Returns the body that an Alertmanager sends to a webhook for a group of one alert.
+    fn for_webhook(&self, alert: &Value, is_firing: bool) -> Arc<str> {
+        let status = if is_firing { "firing" } else { "resolved" };
+        let fingerprint = format!("{:016x}", xxh3_64(alert["labels"].to_string().as_bytes()));
+        let mut alert = alert.clone();
+        alert["status"] = status.into();
+        alert["fingerprint"] = fingerprint.clone().into();
+        if is_firing {
+            alert["endsAt"] = "0001-01-01T00:00:00Z".into();
+        }
+        let body = json!({
+            "version": "4",
+            "receiver": "tributary",
+            "status": status,
+            "groupKey": fingerprint,
+            "groupLabels": alert["labels"],
+            "commonLabels": alert["labels"],
+            "commonAnnotations": alert["annotations"],
+            "externalURL": self.external.url,
+            "truncatedAlerts": 0,
+            "alerts": [alert],
+        });
+        body.to_string().into()
     }
 }
 
@@ -198,12 +270,13 @@ impl Target {
     async fn deliver(&self, address: SocketAddr, queue: Arc<Queue>) {
         let mut backoff = Backoff::outgoing();
         loop {
-            let Some((role, alerts)) = queue.peek() else {
+            let is_webhook = self.config.is_webhook;
+            let Some((role, alerts)) = queue.peek(if is_webhook { 1 } else { usize::MAX }) else {
                 queue.filled.notified().await;
                 continue;
             };
-            let body =
-                format!("[{}]", Vec::from_iter(alerts.iter().map(|(_, alert)| &**alert)).join(","));
+            let list = Vec::from_iter(alerts.iter().map(|(_, alert)| &**alert)).join(",");
+            let body = if is_webhook { list } else { format!("[{list}]") };
             let held = role.clone();
             let may_send = Box::pin(async move { held.is_held().await });
             let outcome = self.config.client.post(address, body.into(), may_send).await;
@@ -270,7 +343,7 @@ impl Queue {
     }
 
     /// The alerts of the next request. They stay in the queue until they are removed.
-    fn peek(&self) -> Option<(Arc<dyn RoleCheck>, Vec<Encoded>)> {
+    fn peek(&self, most: usize) -> Option<(Arc<dyn RoleCheck>, Vec<Encoded>)> {
         let waiting = self.waiting.lock();
         if waiting.alerts.is_empty() {
             return None;
@@ -279,6 +352,7 @@ impl Queue {
         let alerts = waiting
             .alerts
             .iter()
+            .take(most)
             .take_while(|(_, alert)| {
                 bytes += alert.len();
                 bytes <= REQUEST_BYTES.max(alert.len())

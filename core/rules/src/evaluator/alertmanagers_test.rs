@@ -71,7 +71,12 @@ impl Server {
     }
 
     fn target(self: &Arc<Self>) -> AlertmanagerTarget {
-        AlertmanagerTarget { url: "http://test".into(), tenants: Vec::new(), client: self.clone() }
+        AlertmanagerTarget {
+            url: "http://test".into(),
+            tenants: Vec::new(),
+            is_webhook: false,
+            client: self.clone(),
+        }
     }
 
     fn fail(&self, port: u16) {
@@ -132,8 +137,9 @@ impl Sender {
     }
 
     async fn with(options: Options) -> Self {
-        let alertmanagers = Alertmanagers::new(&options);
-        let task = tokio::spawn(alertmanagers.clone().run());
+        let alertmanagers = Alertmanagers::new(&options, Arc::default());
+        let task =
+            tokio::spawn(alertmanagers.clone().run(Arc::new(tributary_runtime::SystemClock)));
         sleep(MOMENT).await;
         Sender { alertmanagers, role: Arc::default(), task }
     }

@@ -23,7 +23,7 @@ use super::time_share::TimeShare;
 use crate::cluster::Rules;
 use crate::cluster::backfill::Outages;
 use crate::cluster::catalogue::Catalogue;
-use crate::cluster::document::{Key, unpack};
+use crate::cluster::document::Key;
 use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results};
 
 /// The queries of rules and the reads of backfills and remote write that run at the same time. The
@@ -46,9 +46,6 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Reading the watermarks costs more with each edge, so a reading is then used for longer.
 const FRESHNESS_LIFETIME_PER_EDGE: Duration = Duration::from_millis(5);
 const MAX_FRESHNESS_LIFETIME: Duration = Duration::from_secs(2);
-
-/// The key of the outages that no backfill heals yet.
-pub(super) const OUTAGES: &str = "outages";
 
 pub(super) struct Context {
     pub(super) rules: Arc<Rules>,
@@ -104,9 +101,8 @@ impl Context {
             // The points are an estimate, without the labels and the buffers that come with them.
             limit_bytes: max_samples.saturating_mul(2 * POINT_BYTES).max(MIN_QUERY_BYTES),
         };
-        let outages = rules.cluster.rule_states().states.get(OUTAGES).map(|saved| unpack(saved));
         Context {
-            outages: Mutex::new(outages.and_then(Result::ok).unwrap_or_default()),
+            outages: Mutex::new(rules.outages()),
             role,
             alertmanagers,
             catalogue: watch::Sender::new(rules.catalogue()),

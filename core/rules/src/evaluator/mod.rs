@@ -15,6 +15,7 @@ mod pace;
 mod readiness;
 pub(crate) mod remote_write;
 mod role;
+mod standby;
 mod time_share;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,7 @@ use self::incidents::{IncidentTask, forget_removed_tenants};
 pub use self::metrics::RuleMetrics;
 use self::remote_write::{TargetTask, forget_removed_targets};
 use self::role::{Deposed, Role, RoleCheck};
+pub use self::standby::Standby;
 use crate::cluster::Rules;
 use crate::cluster::document::{Key, Kind};
 use crate::cluster::health::EvaluatorReport;
@@ -156,11 +158,17 @@ impl Tasks {
         self.start("the cleanup of removed targets", "removed targets".into(), || {
             forget_removed_targets(context.clone())
         });
-        self.start("the update of SLO thresholds", "thresholds".into(), || {
-            objectives::keep_thresholds(context.clone())
-        });
+        // A local copy gets those of its cores, which have a longer history.
+        if context.rules.options.takeover.is_none() {
+            self.start("the update of SLO thresholds", "thresholds".into(), || {
+                objectives::keep_thresholds(context.clone())
+            });
+        }
         self.start("the watch over late edges", "late edges".into(), || {
             outages::watch_edges(context.clone())
+        });
+        self.start("the orders to heal outages", "healer".into(), || {
+            outages::Healer::run(context.clone())
         });
         // A long backfill that somebody has ordered must not delay the healing.
         for (name, kind) in

@@ -3,9 +3,7 @@
 use std::ops::Range;
 
 use expect_test::expect;
-use tributary_metadata::MetadataCommand;
 use tributary_model::Tenant;
-use tributary_proto::EdgeId;
 use tributary_query::{Engine, Params};
 
 use crate::world::{Spans, World};
@@ -116,7 +114,15 @@ async fn alert_of_a_site_is_held_while_it_is_cut_off() {
 async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fires_at_once() {
     let failures = vec![("pay", 500..700), ("pay", 900..910), ("mail", 1100..1500)];
     let story = Story { failures, cut: 400..1300, ..Story::default() };
-    expect![[""]].assert_eq(&story.heals(2000).await);
+    expect![[r#"
+        510 firing TributarySiteCutOff warning
+        1304 resolved TributarySiteCutOff warning
+        1325 firing Failing 2024-10-04T00:10:20Z pay
+        1325 firing Failing mail
+        1563 resolved Failing mail
+        1983 resolved Failing 2024-10-04T00:10:20Z pay
+    "#]]
+    .assert_eq(&story.heals(2000).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -125,15 +131,20 @@ async fn outage_is_healed_although_the_core_restarts_during_and_after_it() {
     let story = Story { failures: vec![("pay", 500..700)], cut: 400..1300, restarts_s, lag_s: 0 };
     let pages = story.heals(1500).await;
     let firing = pages.lines().filter(|line| line.contains("firing") && !line.contains("CutOff"));
-    expect![[""]].assert_debug_eq(&Vec::from_iter(firing));
+    expect![[r#"
+        [
+            "1334 firing Failing 2024-10-04T00:10:20Z pay",
+        ]
+    "#]]
+    .assert_debug_eq(&Vec::from_iter(firing));
 }
 
 #[tokio::test(start_paused = true)]
 async fn edge_that_always_lags_has_its_alerts_within_minutes() {
     let story = Story { failures: vec![("pay", 500..1100)], lag_s: 90, ..Story::default() };
     expect![[r#"
-        904 firing Failing pay
-        1504 resolved Failing pay
+        903 firing Failing pay
+        1503 resolved Failing pay
     "#]]
     .assert_eq(&story.run(1700).await.pages());
 }
@@ -144,7 +155,7 @@ async fn edge_that_stays_away_holds_its_alerts_until_it_is_removed() {
     let world = story.run(2000).await;
     let notified = world.notified();
     let of_site = notified.iter().find(|(.., annotations)| annotations.contains("No data"));
-    expect![[""]].assert_eq(&of_site.unwrap().2);
+    expect![[r#"{description="The cores do not watch its services and jobs: their alerts neither fire nor resolve. When the data arrives, the rules are evaluated again for this period.",edges="edge-2",services="mail, pay",summary="No data has arrived from edge-2 since 2024-10-04T00:06:30Z."}"#]].assert_eq(&of_site.unwrap().2);
     assert_eq!(notified.iter().filter(|(_, ended, _)| ended.is_some()).count(), 0);
 
     let engine = Engine::default();
@@ -156,8 +167,7 @@ async fn edge_that_stays_away_holds_its_alerts_until_it_is_removed() {
         assert_eq!(answer.unwrap().warnings.len(), warnings, "{query}");
     }
 
-    let ids = vec![EdgeId([2; 16]).to_string()];
-    world.core.cluster.change(MetadataCommand::RemoveEdges { ids }).await.unwrap();
+    world.remove_edge(2).await;
     world.until(2100).await;
     assert!(world.pages().contains("resolved Failing pay"), "{}", world.pages());
     assert_eq!(world.core.rules.backfills(&tenant), []);

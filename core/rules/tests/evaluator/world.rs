@@ -125,6 +125,7 @@ impl World {
         rule_options.alertmanagers = vec![AlertmanagerTarget {
             url: "http://alertmanager:9093".into(),
             tenants: Vec::new(),
+            is_webhook: false,
             client: sent.clone(),
         }];
         let disk = MemoryDisk::new();
@@ -261,6 +262,15 @@ impl World {
             self.core.cluster.store().propose(ShardId(0), ProducerMessage::Batch(batch)).await,
             Ok(Ack::Applied)
         );
+    }
+
+    /// Does what `ctl edge remove` does.
+    pub(crate) async fn remove_edge(&self, edge: u8) {
+        let producer = ProducerId { edge: EdgeId([edge; 16]), boot: BootId([1; 8]) };
+        let close = ProducerMessage::Close { producer, after: Seq(0) };
+        self.core.cluster.store().propose(ShardId(0), close).await.expect("applies");
+        let ids = vec![producer.edge.to_string()];
+        self.core.cluster.change(MetadataCommand::RemoveEdges { ids }).await.expect("applies");
     }
 
     /// The samples of the one series that matches, with `None` for a stale marker.

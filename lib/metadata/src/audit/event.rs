@@ -103,6 +103,7 @@ impl ClusterMetadata {
             | SignOut { .. }
             | JoinEdge { .. }
             | PutFeed { .. }
+            | LogDelete { .. }
             | ExpireEdges { .. }
             | JournalSent { .. }
             | Placed { .. }

@@ -25,6 +25,8 @@ const GIB: usize = 1 << 30;
 const CORE_BASE_BYTES: usize = 192 * MIB;
 /// The memory of an edge without data, in bytes.
 const EDGE_BASE_BYTES: usize = 48 * MIB;
+/// The memory of an edge's local copy without data, in bytes, with its queue.
+const COPY_BASE_BYTES: usize = 64 * MIB;
 /// The memory that an edge needs for each of its groups, in bytes.
 const GROUP_BYTES: usize = 512;
 /// The memory of a table file that RocksDB has open, in bytes.
@@ -91,13 +93,20 @@ pub struct Budgets {
 impl Budgets {
     pub fn new(config: &Config, role: Role, machine: Machine) -> Self {
         let total_bytes = config.memory.bytes(role, machine);
-        let by_role = |core: usize, edge: usize| if role == Role::Core { core } else { edge };
+        // An edge with a local copy divides its memory as a core does.
+        let has_copy = role == Role::Edge && config.local_copy.is_on();
+        let has_store = role == Role::Core || has_copy;
+        let by_role = |core: usize, edge: usize| if has_store { core } else { edge };
         let queries = overridden(config.query.memory, total_bytes / 4).min(total_bytes / 2);
         let queries_bytes = by_role(queries, 0);
         let hard_limit_bytes = total_bytes - queries_bytes;
         let flush_bytes = (hard_limit_bytes / 8).max(256 * MIB).min(hard_limit_bytes / 4);
         let soft_limit_bytes = hard_limit_bytes - flush_bytes;
-        let base = by_role(CORE_BASE_BYTES, EDGE_BASE_BYTES);
+        let base = if has_copy {
+            EDGE_BASE_BYTES + COPY_BASE_BYTES
+        } else {
+            by_role(CORE_BASE_BYTES, EDGE_BASE_BYTES)
+        };
         let pool = soft_limit_bytes.saturating_sub(base).max(soft_limit_bytes / 4);
 
         let groups_bytes = by_role(pool / 4, pool / 2);

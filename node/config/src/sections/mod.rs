@@ -8,6 +8,7 @@ pub(crate) mod kafka;
 pub(crate) mod kubernetes;
 pub(crate) mod link;
 pub(crate) mod listen;
+pub(crate) mod local_copy;
 pub(crate) mod log;
 pub(crate) mod names;
 pub(crate) mod oidc;

@@ -50,7 +50,7 @@ impl Rules {
 }
 
 impl Alertmanager {
-    fn check(&self, checks: &mut Checks) {
+    pub(super) fn check(&self, checks: &mut Checks) {
         check_url("url", &self.url, &self.tls, checks);
         check_settings(&self.endpoint_settings(), checks);
         let mut texts =

@@ -7,7 +7,7 @@ import { ClusterView } from "../cluster/ClusterView";
 import { clock } from "../core/format";
 import { changeKey, hasKey } from "../core/key";
 import { isSignInUnavailable, loginUrl, needsCredentials } from "../core/session";
-import { completeness, now, statusError } from "../core/status";
+import { completeness, now, settings, statusError } from "../core/status";
 import { tenantProblem, viewTenant } from "../core/tenant";
 import { parameters, view } from "../core/url";
 import { IncidentView } from "../incidents/IncidentView";
@@ -69,6 +69,11 @@ export function App() {
         )}
         {needsCredentials.value && loginUrl.value && <SignInPrompt />}
         {(needsCredentials.value || isSignInUnavailable.value) && <KeyForm />}
+        {isReady && settings.edgeView && (
+          <p class="message late" role="status">
+            {settings.edgeView}
+          </p>
+        )}
         {isReady && <LateRegions />}
         {isReady && <View key={`${viewTenant.value} ${title}`} />}
       </main>

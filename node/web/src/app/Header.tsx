@@ -1,4 +1,5 @@
 import { mayBeOperator, user } from "../core/session";
+import { settings } from "../core/status";
 import { viewTenant } from "../core/tenant";
 import { period, toIso } from "../core/time";
 import { href, hrefWith, incidentsHref, view } from "../core/url";
@@ -14,11 +15,14 @@ const TABS = {
   Alerts: ["alerts"],
   Query: ["query", "graph"],
   Cardinality: ["cardinality"],
-  Cluster: ["cluster"],
 };
 
 export function Header({ isReady }: { isReady: boolean }) {
-  const tabs = isReady && mayBeOperator.value ? { ...TABS, "Audit log": ["audit"] } : TABS;
+  const tabs: Record<string, string[]> = { ...TABS };
+  if (!(isReady && settings.edgeView)) {
+    tabs.Cluster = ["cluster"];
+    if (isReady && mayBeOperator.value) tabs["Audit log"] = ["audit"];
+  }
   return (
     <header>
       <a class="brand" href={href("")} aria-label="Tributary">

@@ -215,7 +215,11 @@ export type MetricNames = {
  */
 prefix: string, calls: string, latency: string, unitMs: number, service: string, spanName: string, kind: string, status: string, };
 
-export type ServerSettings = { otlpHttpPort: number, otlpGrpcPort: number, traceUrl: string, logsUrl: string, names: MetricNames, functions: Array<string>, };
+export type ServerSettings = { otlpHttpPort: number, otlpGrpcPort: number, traceUrl: string, logsUrl: string, names: MetricNames, functions: Array<string>,
+/**
+ * If the server is an edge, the sentence which says that it shows only its own data.
+ */
+edgeView: string | null, };
 
 export type ActiveTarget = { discoveredLabels: { [key in string]: string }, labels: Labels, scrapePool: string, scrapeUrl: string, globalUrl: string, lastError: string, lastScrape: string, lastScrapeDuration: number, health: "up" | "down" | "unknown", scrapeInterval: string, scrapeTimeout: string, };
 

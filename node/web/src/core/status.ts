@@ -1,6 +1,6 @@
 // What all views need from the server: its settings, its clock, and how complete the data is.
 import { batch, signal } from "@preact/signals";
-import { api } from "./api";
+import { type Answer, api } from "./api";
 import type { ApiError } from "./http";
 import { keyRefusal } from "./key";
 import type { Completeness, ServerSettings } from "./responses";
@@ -25,6 +25,11 @@ export async function keepRefreshing() {
   if (!document.hidden || !completeness.value) await refresh().catch(report);
   clearTimeout(timer);
   timer = setTimeout(keepRefreshing, REFRESH_MS - ((Date.now() - clockErrorMs) % REFRESH_MS) + 50);
+}
+
+/** The notes of a response, without the one about an edge's view, which is at the top of each page. */
+export function notesOf({ warnings = [], infos = [] }: Answer<unknown>): string[] {
+  return [...warnings, ...infos.filter((info) => info !== settings.edgeView)];
 }
 
 async function refresh() {

@@ -1,7 +1,7 @@
 import { type Answer, type HistogramSample, type Labels, type Parameters, type RequestOptions, api } from "../core/api";
 import { completeTo, isBehind } from "../core/completeness";
 import { seriesName } from "../core/format";
-import { completeness } from "../core/status";
+import { completeness, notesOf } from "../core/status";
 import { type Range, range } from "../core/time";
 
 export interface Line {
@@ -56,7 +56,8 @@ export async function loadLines(
   const whole = completeToOf();
   // The server ignores this parameter. It keeps answers from before the arrival of late data from being shared after it.
   const behind = whole.isBehind ? whole.time : undefined;
-  const { data, warnings = [], infos = [] } = await load({ ...seconds, behind });
+  const answer = await load({ ...seconds, behind });
+  const { data } = answer;
 
   let missingFrom = Infinity;
   const lines = data.result.map(({ metric, values: floats = [], histograms = [] }): Line => {
@@ -78,7 +79,7 @@ export async function loadLines(
     step,
     lines,
     missingFrom: missingFrom < end ? missingFrom : undefined,
-    warnings: [...warnings, ...infos, ...(data.result.some((series) => series.histograms) ? [HISTOGRAM_HINT] : [])],
+    warnings: [...notesOf(answer), ...(data.result.some((series) => series.histograms) ? [HISTOGRAM_HINT] : [])],
   };
 }
 

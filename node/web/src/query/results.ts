@@ -2,7 +2,7 @@ import { type Answer, type HistogramSample, type Labels, type Parameters, type R
 import { seriesName } from "../core/format";
 import { selectedMatchers } from "../core/promql";
 import type { QueryReport } from "../core/responses";
-import { settings } from "../core/status";
+import { notesOf, settings } from "../core/status";
 import { period } from "../core/time";
 import { region } from "../core/url";
 import { type Chart, type Matrix, loadLines, mergeCharts } from "../graph/chart";
@@ -79,11 +79,12 @@ function loadChart(ask: Ask, name: (labels: Labels) => string, query: string) {
 }
 
 async function loadRows(ask: Ask, name: (labels: Labels) => string) {
-  const { data, warnings = [], infos = [] } = await ask<Instant>("query", { time: period.value.end });
+  const answer = await ask<Instant>("query", { time: period.value.end });
+  const { data } = answer;
   const isSeries = data.resultType === "vector" || data.resultType === "matrix";
   const series = isSeries ? data.result : [{ metric: { __name__: data.resultType }, value: data.result as Sample }];
   const rows = (series as Series[]).map((one) => ({ name: name(one.metric), samples: samplesOf(one) }));
-  return { rows, warnings: [...warnings, ...infos] };
+  return { rows, warnings: notesOf(answer) };
 }
 
 /** The samples in the order of their times. A native histogram is shown as its count and its sum. */

@@ -10,9 +10,12 @@ mod replay;
 mod rule_fill;
 mod samples;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_metadata::MetadataCommand;
@@ -23,7 +26,7 @@ use tributary_runtime::DAY_MS;
 use self::failure::Failure;
 use self::rule_fill::RuleFill;
 use super::context::{Context, POLL_INTERVAL};
-use super::outages::{self, Healer};
+use super::outages;
 use super::role::Deposed;
 use crate::cluster::backfill::Backfill;
 use crate::cluster::document::{Kind, pack, unpack};
@@ -41,6 +44,8 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// Nobody repeats a healing, so it tries again so often while the cluster has a fault.
 const HEALING_RETRIES: u32 = 120;
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
+/// The tenants that are healed at the same time, so that a long backlog does not delay all others.
+const CONCURRENT_HEALINGS: usize = 2;
 /// How long a backfill is listed after it was ordered, if it has finished.
 const LISTED_MS: i64 = 7 * DAY_MS;
 /// The errors that a backfill keeps.
@@ -49,33 +54,43 @@ const MAX_ERRORS: usize = 20;
 /// Carries out the backfills under one kind of keys.
 pub(super) async fn run(context: Arc<Context>, kind: Kind) -> Result<(), Deposed> {
     context.role.fence_shards().await;
-    let mut healer = Healer::default();
+    let busy = Mutex::default();
+    let workers = if kind == Kind::Healing { CONCURRENT_HEALINGS } else { 1 };
+    try_join_all((0..workers).map(|_| work(&context, kind, &busy))).await.map(drop)
+}
+
+/// Carries out one backfill after the other. `busy` has the tenants of all workers.
+async fn work(
+    context: &Context,
+    kind: Kind,
+    busy: &Mutex<BTreeSet<Tenant>>,
+) -> Result<(), Deposed> {
     loop {
         let book = context.rules.cluster.rule_states();
         let all = kind
             .all(&book.states)
             .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)));
-        let needs_work = |(_, order): &(_, Backfill)| {
-            !order.is_finished || order.ordered_ms < context.now_ms() - LISTED_MS
+        let needs_work = |(tenant, order): &(_, Backfill)| {
+            (!order.is_finished || order.ordered_ms < context.now_ms() - LISTED_MS)
+                && !busy.lock().contains(tenant)
         };
-        match all.filter(needs_work).min_by_key(|(_, order)| order.ordered_ms) {
-            Some((tenant, order)) if order.is_finished => {
-                context.role.save([(order.key(&tenant), None)].into()).await?;
-            }
-            Some((tenant, order)) => {
-                // The order may have reached this core before the rule file that it names. A
-                // barrier is never refused.
-                let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
-                let saved = Instant::now();
-                Box::pin(BackfillTask { context: &context, tenant, order, saved }.run()).await?;
-            }
-            None => {
-                if kind == Kind::Healing {
-                    healer.order(&context).await?;
-                }
-                sleep(4 * POLL_INTERVAL).await;
-            }
+        let next = all.filter(needs_work).min_by_key(|(_, order)| order.ordered_ms);
+        let Some((tenant, order)) = next else {
+            sleep(4 * POLL_INTERVAL).await;
+            continue;
+        };
+        busy.lock().insert(tenant.clone());
+        if order.is_finished {
+            context.role.save([(order.key(&tenant), None)].into()).await?;
+        } else {
+            // The order may have reached this core before the rule file that it names. A barrier is
+            // never refused.
+            let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
+            let task =
+                BackfillTask { context, tenant: tenant.clone(), order, saved: Instant::now() };
+            Box::pin(task.run()).await?;
         }
+        busy.lock().remove(&tenant);
     }
 }
 

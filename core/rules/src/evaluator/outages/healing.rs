@@ -1,15 +1,17 @@
 //! Decides when the data of an outage has arrived, and orders the backfills that heal it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use tokio::time::sleep;
 use tracing::info;
 use tributary_metadata::DocumentChanges;
 use tributary_proto::EdgeId;
 
 use super::lack::{as_watermarks, feeds};
-use crate::cluster::backfill::{Backfill, Outages};
+use crate::cluster::backfill::{Backfill, OUTAGES, Outages};
 use crate::cluster::document::pack;
-use crate::evaluator::context::{Context, OUTAGES};
+use crate::evaluator::context::{Context, POLL_INTERVAL};
 use crate::evaluator::readiness::late_edges;
 use crate::evaluator::role::Deposed;
 
@@ -27,9 +29,16 @@ pub(in crate::evaluator) struct Healer {
 }
 
 impl Healer {
-    /// Orders the backfills that are due. All earlier ones must have finished, since each tenant
-    /// has only one.
-    pub(in crate::evaluator) async fn order(&mut self, context: &Context) -> Result<(), Deposed> {
+    pub(in crate::evaluator) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
+        let mut healer = Healer::default();
+        loop {
+            sleep(4 * POLL_INTERVAL).await;
+            healer.order(&context).await?;
+        }
+    }
+
+    /// Orders the backfills that are due.
+    async fn order(&mut self, context: &Context) -> Result<(), Deposed> {
         if context.outages.lock().await.is_empty() {
             return Ok(());
         }
@@ -39,15 +48,19 @@ impl Healer {
         }
         let late = late_edges(&freshness).map(|edge| (edge.edge, edge.watermark_ms)).collect();
         let ordered_ms = context.now_ms();
+        let metadata = context.rules.cluster.metadata();
+        let catalogue = context.catalogue.borrow().clone();
+        // Each tenant has only one healing at a time.
+        let busy = catalogue.tenants().filter(|tenant| context.rules.healing(tenant).heals());
+        let busy = Vec::from_iter(busy);
+        let has_to_wait = |edge| busy.iter().any(|tenant| metadata.feed(edge).includes(tenant));
         let mut outages = context.outages.lock().await;
-        let mut due = self.take_due(&mut outages, &late, ordered_ms);
+        let mut due = self.take_due(&mut outages, &late, has_to_wait, ordered_ms);
         if due.is_empty() {
             return Ok(());
         }
         // The data of an edge that was removed will never come.
-        let metadata = context.rules.cluster.metadata();
         due.retain(|edge, _| metadata.edges.contains_key(&edge.to_string()));
-        let catalogue = context.catalogue.borrow().clone();
         let mut orders = BTreeMap::<_, Backfill>::new();
         for edge in as_watermarks(context, &due) {
             for of in &catalogue.groups {
@@ -64,6 +77,9 @@ impl Healer {
         let mut changes = DocumentChanges::new();
         for (tenant, order) in orders {
             let from_ms = order.outages.values().copied().fold(ordered_ms, i64::min);
+            // Older values were recorded from data that has expired.
+            let kept = metadata.tenant_registry.raw_retention(tenant);
+            let from_ms = from_ms.max(ordered_ms - kept.as_millis().min(ordered_ms as u128) as i64);
             let order = Backfill { from_ms, to_ms: ordered_ms, ordered_ms, ..order };
             changes.insert(order.key(tenant), Some(pack(&order)));
         }
@@ -78,6 +94,7 @@ impl Healer {
         &mut self,
         outages: &mut Outages,
         late: &BTreeMap<EdgeId, i64>,
+        has_to_wait: impl Fn(EdgeId) -> bool,
         now_ms: i64,
     ) -> Outages {
         let mut due = Outages::new();
@@ -87,19 +104,21 @@ impl Healer {
                 // Each backfill goes to the present. So while a backlog arrives, the next one is at
                 // most half as long.
                 let missing_ms = now_ms.saturating_sub(watermark_ms);
-                if watermark_ms.saturating_sub(*from_ms) >= missing_ms.max(MIN_PART_MS) {
+                if watermark_ms.saturating_sub(*from_ms) >= missing_ms.max(MIN_PART_MS)
+                    && !has_to_wait(*edge)
+                {
                     due.insert(*edge, std::mem::replace(from_ms, watermark_ms));
                 }
                 true
             }
             None => {
                 let since_ms = *self.back_since_ms.entry(*edge).or_insert(now_ms);
-                let is_settling = (0..SETTLE_MS).contains(&(now_ms - since_ms));
-                if !is_settling {
+                let stays = (0..SETTLE_MS).contains(&(now_ms - since_ms)) || has_to_wait(*edge);
+                if !stays {
                     self.back_since_ms.remove(edge);
                     due.insert(*edge, *from_ms);
                 }
-                is_settling
+                stays
             }
         });
         due
@@ -120,7 +139,12 @@ mod tests {
             // A minute of the backlog arrives in each second.
             let watermark = 60 * (second - 3600);
             let late = (watermark < second).then_some((edge, 1000 * watermark));
-            let due = healer.take_due(&mut outages, &late.into_iter().collect(), 1000 * second);
+            let due = healer.take_due(
+                &mut outages,
+                &late.into_iter().collect(),
+                |_| false,
+                1000 * second,
+            );
             ordered.extend(due.values().map(|from_ms| (second, from_ms / 60_000)));
         }
         assert_eq!(ordered, [(3631, 0), (3646, 31), (3654, 46), (3659, 54), (3682, 59)]);

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use tributary_query::span_series::EdgeWatermark;
 
 use crate::cluster::backfill::{Backfill, Outages};
-use crate::cluster::document::unpack;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::definition::Rule;
 use crate::evaluation::{LateEdge, MissingData};
-use crate::evaluator::context::{Context, OUTAGES};
+use crate::evaluator::context::Context;
 
 /// Whether an edge feeds a rule.
 pub(in crate::evaluator) fn feeds(
@@ -21,8 +20,8 @@ pub(in crate::evaluator) fn feeds(
     late_edge(context, edge, scheduled, rule).is_some()
 }
 
-/// Returns the data that each of some rules lacks, by the rule's id. The results of other rules
-/// lack an edge not only while it is late, but until they are healed.
+/// Returns the data that each of some rules lacks, by the rule's id. An edge is missing until its
+/// clients have had time to retry, and in the results of other rules until those are healed.
 pub(in crate::evaluator) fn missing_data<'a>(
     context: &Context,
     scheduled: &ScheduledGroup,
@@ -30,13 +29,16 @@ pub(in crate::evaluator) fn missing_data<'a>(
     late: &[EdgeWatermark],
     healing: &Backfill,
 ) -> BTreeMap<u64, MissingData> {
-    let unhealed = unhealed(context, healing);
+    let waiting = as_watermarks(context, &context.rules.outages());
+    let running = as_watermarks(context, &healing.outages);
     let catalogue = context.catalogue.borrow().clone();
     let lineages = || catalogue.lineages(&scheduled.tenant);
     let of_rule = |rule: &Rule| {
-        let mut unhealed = unhealed(scheduled.id_of(rule));
-        unhealed.retain(|_| lineages().reads_results(scheduled.id_of(rule)));
-        let edges = late.iter().chain(&unhealed);
+        let id = scheduled.id_of(rule);
+        let running = running
+            .iter()
+            .filter(|_| !healing.done.contains(&id) && lineages().input_delay_ms(id).is_some());
+        let edges = late.iter().chain(&waiting).chain(running);
         let edges = edges.filter_map(|edge| late_edge(context, edge, scheduled, rule)).collect();
         (rule.id, MissingData { edges, holds_alerts: false })
     };
@@ -49,8 +51,7 @@ pub(in crate::evaluator) fn unhealed<'a>(
     context: &Context,
     healing: &'a Backfill,
 ) -> impl Fn(u64) -> Vec<EdgeWatermark> + use<'a> {
-    let saved = context.rules.cluster.rule_states().states.get(OUTAGES).map(|saved| unpack(saved));
-    let waiting = as_watermarks(context, &saved.and_then(Result::ok).unwrap_or_default());
+    let waiting = as_watermarks(context, &context.rules.outages());
     let running = as_watermarks(context, &healing.outages);
     move |rule| {
         let running = running.iter().filter(|_| !healing.done.contains(&rule));
@@ -88,5 +89,8 @@ fn late_edge(
     let lineages = catalogue.lineages(&scheduled.tenant);
     let fed = lineages.fed(scheduled.id_of(rule), &edge.feed, &context.rules.options.naming);
     let EdgeWatermark { name, watermark_ms, .. } = edge.clone();
-    (!fed.is_empty()).then_some(LateEdge { name, watermark_ms, fed })
+    // Samples are ahead of the watermark by the edge's usual lag.
+    let reach_ms = i64::from(edge.feed.max_lag_ms.unwrap_or(0))
+        + lineages.input_delay_ms(scheduled.id_of(rule)).unwrap_or(0);
+    (!fed.is_empty()).then_some(LateEdge { name, watermark_ms, reach_ms, fed })
 }

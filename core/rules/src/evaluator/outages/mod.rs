@@ -18,8 +18,9 @@ use tributary_query::span_series::EdgeWatermark;
 pub(super) use self::cut_off::watch_edges;
 pub(super) use self::healing::Healer;
 pub(super) use self::lack::{as_watermarks, feeds, missing_data, unhealed};
-use super::context::{Context, OUTAGES};
+use super::context::Context;
 use super::role::Deposed;
+use crate::cluster::backfill::OUTAGES;
 use crate::cluster::document::pack;
 
 /// How long an outage can have lasted when it is first noticed. An edge with an older watermark is
@@ -36,11 +37,16 @@ pub(super) async fn note(
         return Ok(());
     }
     let mut outages = context.outages.lock().await;
-    let known = outages.len();
+    let mut has_changed = false;
     for edge in late {
-        outages.entry(edge.edge).or_insert(edge.watermark_ms.max(time_ms - MAX_UNNOTICED_MS));
+        // After a downtime, rules catch up on timestamps that are older than the first note.
+        let from_ms = edge.watermark_ms.max(time_ms - MAX_UNNOTICED_MS);
+        if outages.get(&edge.edge).is_none_or(|known_ms| from_ms < *known_ms) {
+            outages.insert(edge.edge, from_ms);
+            has_changed = true;
+        }
     }
-    if outages.len() > known {
+    if has_changed {
         context.role.save([(OUTAGES.into(), Some(pack(&*outages)))].into()).await?;
     }
     Ok(())

@@ -1,0 +1,118 @@
+//! The rules that the local copies of edges get from their cluster (decision 0112).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use tributary_metadata::{DocumentChanges, MetadataCommand};
+use tributary_model::Tenant;
+use tributary_proto::EdgeId;
+use tributary_proto::link::CopyRules;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::catalogue::Catalogue;
+use super::document::{Kind, pack};
+use super::encoding::proto::StoredFile;
+use super::{Rules, RulesError, SLO_FILE, THRESHOLDS_FILE};
+use crate::definition::{Rule, RuleGroup};
+
+impl Rules {
+    /// The objectives of some tenants, and their rule groups with `on_edges`. `None` if they still
+    /// have the `known_version`.
+    pub fn for_local_copy(
+        &self,
+        tenants: &BTreeSet<Tenant>,
+        known_version: u64,
+    ) -> Option<CopyRules> {
+        // The catalogue is read after this, so that the rules are not older than their version.
+        let stored = self.cluster.metadata().rule_files.clone();
+        let mut hasher = Xxh3::new();
+        for (tenant, name, file) in Kind::File.all(&stored).filter(|(of, ..)| tenants.contains(of))
+        {
+            hasher.update(Kind::File.key(&tenant, name).as_bytes());
+            hasher.update(file);
+        }
+        let version = hasher.digest();
+        if version == known_version {
+            return None;
+        }
+        let catalogue = self.catalogue();
+        let mut files = BTreeMap::new();
+        for tenant in tenants {
+            for key in [SLO_FILE, THRESHOLDS_FILE].map(|name| Kind::File.key(tenant, name)) {
+                files.extend(stored.get(&key).map(|file| (key.to_string(), file.clone())));
+            }
+            for (name, groups) in groups_for_edges(&catalogue, tenant) {
+                let text = json!({ "groups": groups }).to_string();
+                let file = pack(&StoredFile { text, is_configured: false });
+                files.insert(Kind::File.key(tenant, name).to_string(), file);
+            }
+        }
+        Some(CopyRules { version, files })
+    }
+
+    /// The tenants that have rule files or objectives.
+    pub fn tenants_with_files(&self) -> BTreeSet<Tenant> {
+        Kind::File.all(&self.cluster.metadata().rule_files).map(|(tenant, ..)| tenant).collect()
+    }
+
+    /// Replaces all rule files of a local copy.
+    pub async fn replace_with(&self, rules: &CopyRules) -> Result<(), RulesError> {
+        let stored = self.cluster.metadata().rule_files.clone();
+        let mut files = DocumentChanges::from_iter(stored.keys().map(|key| (key.clone(), None)));
+        files.extend(rules.files.iter().map(|(key, file)| (key[..].into(), Some(file.clone()))));
+        files.retain(|key, file| stored.get(key) != file.as_ref());
+        if files.is_empty() {
+            return Ok(());
+        }
+        Ok(self.cluster.change_without_record(MetadataCommand::PutRuleFiles { files }).await?)
+    }
+
+    /// Whether the rules of some tenants have still to be evaluated again for an outage of an edge.
+    pub fn is_unhealed(&self, edge: EdgeId, tenants: &BTreeSet<Tenant>) -> bool {
+        let is_healing = |tenant| self.healing(tenant).outages.contains_key(&edge);
+        self.outages().contains_key(&edge) || tenants.iter().any(is_healing)
+    }
+}
+
+/// The rule groups with `on_edges`, and the recording rules of those whose results they read, by
+/// their files.
+fn groups_for_edges<'a>(
+    catalogue: &'a Catalogue,
+    tenant: &Tenant,
+) -> BTreeMap<&'a str, Vec<Value>> {
+    let mut inputs = BTreeSet::new();
+    let mut files = BTreeMap::<_, Vec<_>>::new();
+    for of in catalogue.in_order_of_inputs(tenant).into_iter().rev() {
+        if of.file != SLO_FILE && (of.group.on_edges || inputs.contains(&of.key)) {
+            inputs.extend(&of.inputs);
+            files.entry(&*of.file).or_default().insert(0, group_to_json(&of.group));
+        }
+    }
+    files
+}
+
+fn group_to_json(group: &RuleGroup) -> Value {
+    let rules = group.rules.iter().filter(|rule| group.on_edges || rule.alerting.is_none());
+    json!({
+        "name": group.name,
+        "interval": format!("{}ms", group.interval_ms),
+        "query_offset": format!("{}ms", group.query_offset_ms),
+        "limit": group.limit,
+        "rules": Vec::from_iter(rules.map(rule_to_json)),
+    })
+}
+
+fn rule_to_json(Rule { name, query, labels, alerting, .. }: &Rule) -> Value {
+    let Some(alerting) = alerting else {
+        return json!({ "record": name, "expr": query, "labels": labels });
+    };
+    let annotations = alerting.annotations.iter().map(|(name, template)| (name, template.text()));
+    json!({
+        "alert": name,
+        "expr": query,
+        "for": format!("{}ms", alerting.pending_ms),
+        "keep_firing_for": format!("{}ms", alerting.keep_firing_ms),
+        "labels": labels,
+        "annotations": BTreeMap::from_iter(annotations),
+    })
+}

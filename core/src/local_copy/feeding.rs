@@ -1,0 +1,108 @@
+//! Moves the edge's messages for all shards to the one shard of its copy.
+//!
+//! Each start of the copy is a producer of its own, which numbers the batches anew. So the copy
+//! depends on no earlier message, and gets each at most once.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tributary_proto::{Ack, BootId, DeltaBatch, ProducerId, ProducerMessage, Seq, ShardId, Shards};
+use tributary_raft::Cluster;
+use tributary_runtime::Shutdown;
+
+use super::LocalCopy;
+use super::error::CopyError;
+
+const SHARD: ShardId = ShardId(0);
+/// The messages that are proposed at once: a flush for the usual number of shards.
+const RUN_MESSAGES: usize = 64;
+/// The least time between two requests for labels. The cores get these too, at a cost.
+const LABELS_EVERY: Duration = Duration::from_secs(300);
+/// The first watermark of a new copy is this far behind the clock.
+const FIRST_LAG_MS: i64 = 15_000;
+
+/// Returns when a shutdown is requested and the queue is empty.
+pub(super) async fn feed(
+    copy: &LocalCopy,
+    cluster: &Cluster,
+    shutdown: Shutdown,
+) -> Result<(), CopyError> {
+    let producer = ProducerId { edge: copy.edge.id(), boot: BootId(rand::random()) };
+    replace_producers(cluster, producer, copy.clock.now_ms()).await?;
+    copy.queue.ask_for_labels();
+    let mut labels_asked = Instant::now();
+    let mut seq = Seq(0);
+    loop {
+        let mut messages = copy.queue.take(RUN_MESSAGES);
+        if messages.is_empty() {
+            tokio::select! {
+                biased;
+                () = copy.queue.filled() => continue,
+                () = shutdown.requested() => return Ok(()),
+            }
+        }
+        messages.iter_mut().for_each(|message| renumber(message, producer, &mut seq));
+        let is_batch = |message: &ProducerMessage| matches!(message, ProducerMessage::Batch(_));
+        for run in messages.chunk_by(|first, next| is_batch(first) && is_batch(next)) {
+            let acks = match run {
+                [message] => vec![cluster.propose(SHARD, message.clone()).await],
+                batches => cluster.propose_run(SHARD, batches).await,
+            };
+            for ack in acks {
+                match ack.map_err(CopyError::shard)? {
+                    Ack::AppliedInPart if labels_asked.elapsed() >= LABELS_EVERY => {
+                        copy.queue.ask_for_labels();
+                        labels_asked = Instant::now();
+                    }
+                    Ack::Applied | Ack::AppliedInPart | Ack::Duplicate => {}
+                    refusal => return Err(CopyError::Shard(format!("it responds {refusal:?}"))),
+                }
+            }
+        }
+    }
+}
+
+/// Registers a producer with the watermark of the earlier ones, and closes those.
+async fn replace_producers(
+    cluster: &Cluster,
+    producer: ProducerId,
+    now_ms: i64,
+) -> Result<(), CopyError> {
+    let earlier = cluster.producers(SHARD, producer.edge).await.map_err(CopyError::Shard)?.open;
+    let watermarks_ms = earlier.iter().filter_map(|open| open.watermark_ms);
+    let watermark_ms = watermarks_ms.min().unwrap_or(now_ms - FIRST_LAG_MS);
+    let first = ProducerMessage::Watermark { producer, after: Seq(0), watermark_ms };
+    let closes = earlier
+        .iter()
+        .map(|open| ProducerMessage::Close { producer: open.id(producer.edge), after: Seq(0) });
+    for message in Vec::from_iter([first].into_iter().chain(closes)) {
+        cluster.propose(SHARD, message).await.map_err(CopyError::shard)?;
+    }
+    Ok(())
+}
+
+/// `seq` is the number of the producer's last batch.
+fn renumber(message: &mut ProducerMessage, own: ProducerId, seq: &mut Seq) {
+    match message {
+        ProducerMessage::Batch(batch) => {
+            *seq = seq.next();
+            // The batch's watermark holds only for its own shard.
+            let watermark_ms = i64::MIN;
+            *batch = DeltaBatch {
+                producer: own,
+                shard: SHARD,
+                seq: *seq,
+                watermark_ms,
+                ..batch.clone()
+            };
+        }
+        ProducerMessage::Watermark { producer, after, .. } => {
+            *producer = own;
+            *after = *seq;
+        }
+        ProducerMessage::Exemplars { producer, .. } => *producer = own,
+        ProducerMessage::Gap { .. } | ProducerMessage::Close { .. } => {
+            unreachable!("the edge queues no such messages")
+        }
+    }
+}

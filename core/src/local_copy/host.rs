@@ -1,0 +1,28 @@
+//! The interface through which a local copy uses its machine.
+
+use async_trait::async_trait;
+
+use crate::environment::Environment;
+use crate::options::Options;
+
+#[async_trait]
+pub trait CopyHost: Send + Sync {
+    /// Opens the folder of the copy, or creates it. The core needs no identity and no link.
+    async fn open(&self) -> Result<(Environment, Options), String>;
+
+    /// Deletes the folder, whose core has stopped.
+    async fn delete(&self) -> std::io::Result<()>;
+
+    async fn space(&self) -> CopySpace;
+
+    /// Whether the edge is about to reject requests for lack of memory.
+    fn is_short_of_memory(&self) -> bool;
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CopySpace {
+    /// The size of the copy's folder.
+    pub used_bytes: u64,
+    /// Whether the edge needs the rest of the disk for its journal and its outbox.
+    pub is_disk_nearly_full: bool,
+}
