@@ -26,6 +26,7 @@ NAMES = (
     "recovery",
     "many-edges",
     "catch-up",
+    "local-copy",
     "latencies",
     "noisy-neighbour",
     "incidents",

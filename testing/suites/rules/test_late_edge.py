@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import itertools
-import re
 import threading
 import time
 
@@ -32,7 +31,7 @@ EDGE = {"window": "1s", "grace": "5s"}
 
 
 @pytest.mark.root("partitions the network")
-def test_alerts_are_not_resolved_by_missing_data_and_a_backfill_repairs_the_records(tmp_path):
+def test_alerts_are_not_resolved_by_missing_data_and_the_records_heal(tmp_path):
     failing, over = {"pay"}, threading.Event()
     with (
         faults.isolated(),
@@ -46,6 +45,9 @@ def test_alerts_are_not_resolved_by_missing_data_and_a_backfill_repairs_the_reco
         def alerts(service, recorder=webhook):
             return notifications(recorder, "RequestsFail", "service_name", service)
 
+        def records(of, until):
+            return repr(sorted(of.raw_samples('{__name__=~"service:.+"}', began, int(until)).items()))
+
         for one in (cluster, reference):
             one.start(one.cores[0], one.add_edge("eu"), one.add_edge("us"))
             one.cores[0].ctl_text("rule", "apply", write_file(tmp_path, "rules.yml", {"groups": GROUPS}))
@@ -55,10 +57,11 @@ def test_alerts_are_not_resolved_by_missing_data_and_a_backfill_repairs_the_reco
             began = int(time.time())
             with faults.partitioned(cluster.edges[1]):
                 failing.add("search")
-                # The rules wait a minute for the edge, and then go on without it.
-                assert "us" in eventually(lambda: alerts("search"), 300)[0]["annotations"]["late_edges"]
+                assert "late_edges" not in eventually(lambda: alerts("search"), 300)[0]["annotations"]
                 groups = [one for one in core.api("rules")["data"]["groups"] if one["file"].endswith("rules.yml")]
                 assert all(rule["lateEdges"] for group in groups for rule in group["rules"])
+                until = time.time() - 10
+                assert records(core, until) != records(reference.cores[0], until), "the partition changes nothing"
             recovered = time.time()
             failing.clear()
             eventually(lambda: len(alerts("pay")) > 1 and len(alerts("search")) > 1, 300)
@@ -71,13 +74,7 @@ def test_alerts_are_not_resolved_by_missing_data_and_a_backfill_repairs_the_reco
         # An alert that still fires is sent with an end in the future.
         assert min(seconds_of(alert["endsAt"]) for alert in alerts("pay", sent)) > recovered
 
-        def records(of):
-            return repr(sorted(of.raw_samples('{__name__=~"service:.+"}', began, int(recovered)).items()))
-
-        assert records(core) != records(reference.cores[0]), "the partition has changed nothing"
-        proposed = re.search(r"'tributary ctl (rule backfill .*?)'", core.ctl_text("rule", "list"))[1]
-        core.ctl_text(*proposed.split(), "--wait")
-        eventually(lambda: records(core) == records(reference.cores[0]))
+        eventually(lambda: records(core, recovered) == records(reference.cores[0], recovered))
         eventually(lambda: not any(group["gaps"] for group in core.ctl("rule", "list")["groups"]))
 
 
