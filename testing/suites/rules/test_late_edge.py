@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from testing.harness import faults, otlp, write_file
+from testing.harness import faults, otlp, tools, write_file
 from testing.harness.alerts import AlertRecorder, alertmanager, rule_group, seconds_of
 from testing.harness.client import CALLS, LATENCY
 from testing.harness.cluster import Cluster
@@ -32,6 +32,7 @@ EDGE = {"window": "1s", "grace": "5s"}
 
 @pytest.mark.root("partitions the network")
 def test_alerts_are_not_resolved_by_missing_data_and_the_records_heal(tmp_path):
+    tools.require("prometheus-alertmanager")  # The namespace has no access to packages.
     failing, over = {"pay"}, threading.Event()
     with (
         faults.isolated(),

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from testing.harness import faults, otlp, write_file
+from testing.harness import faults, otlp, tools, write_file
 from testing.harness.alerts import alertmanager, rule_group
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
@@ -43,6 +43,7 @@ RESTART_MINUTE, CUT_MINUTES = 7, 20
 @pytest.mark.long(minutes=28)
 @pytest.mark.root("partitions the network")
 def test_a_site_that_is_cut_off_watches_itself_and_disturbs_no_other(tmp_path):
+    tools.require("prometheus-alertmanager")  # The namespace has no access to packages.
     over = threading.Event()
     with faults.isolated(), contextlib.ExitStack() as running:
         urls, pages = {}, {}
