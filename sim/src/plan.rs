@@ -101,6 +101,8 @@ pub struct Plan {
     pub(crate) retention: Option<RetentionPolicy>,
     /// The rule file of the built-in alerts, unless the fault `Rules` brings its own.
     pub(crate) builtin_alerts: Option<&'static str>,
+    /// Whether each edge keeps a local copy.
+    pub(crate) has_local_copies: bool,
     /// Whether the requests to the cores are recorded and checked.
     pub(crate) is_observed: bool,
 }
@@ -164,6 +166,7 @@ impl Plan {
             copy_bytes_per_second: 100 << 20,
             retention: None,
             builtin_alerts: None,
+            has_local_copies: false,
             is_observed: true,
         }
     }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
+use tokio::sync::watch;
 use tributary_access::Access;
+use tributary_core::{CopyStatus, LocalCopy};
 use tributary_disk::DataDir;
 use tributary_edge::remote_write::RemoteWrite;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards, leave};
@@ -29,6 +31,7 @@ use super::admin_ports::AdminPorts;
 use super::cores::Cores;
 use super::destination::SimDestination;
 use super::machine::Machine;
+use super::site::Site;
 use super::surroundings::Surroundings;
 use crate::clock::{self, SteppingClock};
 use crate::disk::SimDisk;
@@ -53,6 +56,7 @@ pub(crate) struct EdgeNode {
     pub(crate) region: &'static str,
     pub(crate) clock: SteppingClock,
     pub(crate) destination: Arc<SimDestination>,
+    pub(crate) site: Arc<Site>,
 }
 
 /// The handles that clients use during one run of an edge's process.
@@ -63,6 +67,7 @@ pub(crate) struct Life {
     /// Every second edge forwards its requests.
     pub(crate) forwarding: Option<(ForwardingConsumer, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
+    pub(crate) copy: watch::Receiver<CopyStatus>,
     link: Arc<Link>,
     pub(crate) producer: ProducerId,
     /// The simulated time at which the process started. Its producer has sent no watermark before.
@@ -77,6 +82,7 @@ struct EdgeSetup {
     clock: SteppingClock,
     region: &'static str,
     destination: Option<Arc<SimDestination>>,
+    site: Arc<Site>,
 }
 
 impl EdgeNode {
@@ -87,8 +93,15 @@ impl EdgeNode {
         let disk = SimDisk::new(surroundings.plan.bug);
         let destination = Arc::<SimDestination>::default();
         let used = number.is_multiple_of(2).then(|| destination.clone());
-        let setup =
-            EdgeSetup { surroundings, token, clock: clock.clone(), region, destination: used };
+        let site = Site::new(clock.clone());
+        let setup = EdgeSetup {
+            surroundings,
+            token,
+            clock: clock.clone(),
+            region,
+            destination: used,
+            site: site.clone(),
+        };
         let [high, low] = number.to_be_bytes();
         let machine = Machine::new(
             region.into(),
@@ -99,7 +112,7 @@ impl EdgeNode {
             }),
         );
         machine.come_up();
-        EdgeNode { machine, region, clock, destination }
+        EdgeNode { machine, region, clock, destination, site }
     }
 
     /// The transport of the link, if that is connected.
@@ -180,11 +193,28 @@ impl EdgeSetup {
         let forwarder =
             tokio::spawn(forwarder.run(sampler.run(shutdown.clone()), shutdown.clone()));
         let remote_write = Arc::new(RemoteWrite::new(handle.clone(), shards.clone()));
+        let (status, copy) = watch::channel(CopyStatus::default());
+        if let Some(queue) = options.copy_queue.clone() {
+            let copy = LocalCopy {
+                host: self.site.clone(),
+                edge: handle.clone(),
+                queue,
+                cores: shards.clone(),
+                access: access.clone(),
+                files: files.clone(),
+                clock: clock.clone(),
+                retention_days: 3,
+                max_bytes: 1 << 30,
+                status,
+            };
+            tokio::spawn(copy.run(shutdown.clone()));
+        }
         *machine.life.lock() = Some(Life {
             handle: handle.clone(),
             remote_write,
             forwarding,
             access,
+            copy,
             link: link.clone(),
             producer,
             began_ms,
@@ -254,6 +284,7 @@ impl EdgeSetup {
             queue_bytes: QUEUE_BYTES,
             group_idle: GROUP_IDLE,
             dedup_window: self.surroundings.plan.dedup_window,
+            copy_queue: self.surroundings.plan.has_local_copies.then(Arc::default),
             ..Options::default()
         }
     }

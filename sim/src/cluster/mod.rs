@@ -10,6 +10,7 @@ mod lasting_fault;
 mod machine;
 mod observed_service;
 mod operator;
+mod site;
 mod surroundings;
 
 pub(crate) use cores::Cores;

@@ -54,8 +54,13 @@ impl Delivered {
         latest.is_some_and(|alert| (alert.starts_ms..alert.ends_ms).contains(&now_ms()))
     }
 
+    pub(crate) fn has_received(&self, name: &str) -> bool {
+        self.0.lock().iter().any(|alert| alert.name == name)
+    }
+
     pub(crate) fn target(&self) -> AlertmanagerTarget {
         AlertmanagerTarget {
+            is_webhook: false,
             url: "http://alertmanager:9093".into(),
             tenants: Vec::new(),
             client: Arc::new(self.clone()),

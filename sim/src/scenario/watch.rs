@@ -22,6 +22,7 @@ impl World {
         loop {
             pause(20..200).await;
             self.check()?;
+            self.note_excuses();
             self.check_registry_versions(began)?;
             self.check_verification()?;
             if one_in(20) && !self.is_deleting.get() {
@@ -37,11 +38,19 @@ impl World {
             let answers = timeout(QUERY_TIMEOUT, self.cores.call(Answers::of)).await;
             if let Some(answers) = answers.ok().flatten().filter(|_| !self.is_deleting.get()) {
                 let is_safe = |region: &str| self.observed.destructive_faults().is_safe(region);
-                invariants::answers_are_complete(&answers, &self.clients.oracle.borrow(), is_safe)?;
+                self.note_excuses();
+                let excuses = self.excuses.borrow();
+                let oracle = self.clients.oracle.borrow();
+                invariants::answers_are_complete(&answers, &excuses, &oracle, is_safe)?;
             }
             pause(if Instant::now() < self.calm_at { 200..3_000 } else { 2_000..10_000 }).await;
         }
         std::future::pending().await
+    }
+
+    fn note_excuses(&self) {
+        let running = self.cores.in_use().filter_map(|core| core.machine.life());
+        running.for_each(|core| self.excuses.borrow_mut().note(&core));
     }
 
     /// No verification finds a problem, unless objects have vanished.

@@ -15,7 +15,7 @@ use tributary_rules::FileChange;
 use crate::clients::Clients;
 use crate::clock::now_ms;
 use crate::cluster::{Cores, EdgeNode, Exit};
-use crate::invariants::{Entry, Observed, RULE_OF_MARKERS, Violation, violated};
+use crate::invariants::{Entry, Excuses, Observed, RULE_OF_MARKERS, Violation, violated};
 use crate::oracle::CROWDED;
 use crate::plan::{Fault, Plan};
 use crate::random::{one_in, one_of};
@@ -43,6 +43,7 @@ pub(super) struct World {
     pub(super) changing_members: Mutex<()>,
     /// The last version of the tenant registry that each core has had.
     pub(super) registry_versions: RefCell<BTreeMap<u64, u64>>,
+    pub(super) excuses: RefCell<Excuses>,
     /// The region of the edge whose journal may be damaged.
     pub(super) region_to_damage: &'static str,
     /// Whether the last check has begun to delete data.
@@ -81,6 +82,7 @@ impl World {
             promised: RefCell::default(),
             changing_members: Mutex::default(),
             registry_versions: RefCell::default(),
+            excuses: RefCell::default(),
             region_to_damage: one_of(&clients.edges).region,
             is_deleting: Cell::default(),
             plan,

@@ -129,6 +129,10 @@ impl Cores {
     pub(super) async fn add_alert(&self, name: &str, expr: &str) {
         let rule = format!("{{ alert: {name}, expr: '{expr}' }}");
         let text = format!("groups: [{{ name: {name}, interval: 5s, rules: [{rule}] }}]");
+        self.apply_rules(name, text).await;
+    }
+
+    pub(super) async fn apply_rules(&self, name: &str, text: String) {
         self.retry(|core| {
             let file = FileChange { name: format!("{name}.yml"), text: text.clone() };
             async move { core.rules.apply(&Tenant::default(), vec![file]).await }

@@ -16,6 +16,7 @@ mod months;
 mod networks;
 mod rollbacks;
 mod sampling;
+mod sites;
 mod span_names;
 mod steps;
 mod survivors;
@@ -94,6 +95,9 @@ pub static SCRIPTS: &[Script] = scripts! {
     gray::an_edge_that_reaches_only_a_slow_core_is_served {}
     gray::equally_slow_disks_move_no_leadership {}
     gray::the_watchdog_stops_while_a_shard_is_unavailable { shards: 1, builtin_alerts: Some(gray::WATCHDOG), duration: LONGEST.saturating_mul(3) }
+    sites::random_partitions_disturb_no_other_site_and_the_past_heals { shards: 2, duration: LONGEST.saturating_mul(5) }
+    sites::a_site_that_is_cut_off_notifies_until_the_cores_take_over { cores: 1, shards: 2, has_local_copies: true, duration: LONGEST.saturating_mul(5) }
+    sites::a_local_copy_fails_alone_and_applies_deletes { cores: 1, shards: 2, has_local_copies: true, duration: LONGEST }
     rollbacks::a_reverted_core_cannot_undo_a_change {}
     rollbacks::cores_that_are_all_reverted_go_on {}
     rollbacks::replicas_that_differ_are_reported {}

@@ -1,13 +1,14 @@
 //! Invariant 5 as a user sees it, during the faults: an answer without a warning, and the result of
-//! a rule, has the data of all edges up to one and the same window.
+//! a rule, has the data of all edges up to one and the same window. It may lack an edge that is not
+//! known to feed it, and a result may lack one whose outage has still to be healed.
 //!
 //! Both checks look at the marker of each request, which is the only span of its service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tracing::debug;
 use tributary_core::CoreHandle;
-use tributary_model::Tenant;
+use tributary_model::{Feed, SeriesKind, Tenant};
 use tributary_proto::Timeline;
 use tributary_query::source::MAX_HOLD_MS;
 use tributary_query::{Engine, Params, Value};
@@ -22,7 +23,7 @@ pub(crate) const RULE_OF_MARKERS: &str = "groups: [{ name: markers, interval: 10
   { record: markers, expr: 'sum(llm_traces_span_metrics_calls_total{service_name=~\"request-.*\"}) or vector(0)' }] }]";
 /// A replica that counts as caught up may lack the entries of this many milliseconds.
 const REPLICA_LAG_MS: i64 = 3_000;
-/// A rule stops waiting for data after a minute, so only younger results are checked.
+/// A rule waits a minute for shards, so only younger results are checked.
 const RECORDED: &str = "markers[50s]";
 
 /// What a core has answered at one time.
@@ -59,21 +60,56 @@ impl Answers {
     }
 }
 
+/// For each region, the last time at which a core has had a reason to go on without its edge.
+#[derive(Default)]
+pub(crate) struct Excuses {
+    /// Its feed had no markers.
+    unreported_ms: BTreeMap<String, i64>,
+    unhealed_ms: BTreeMap<String, i64>,
+}
+
+impl Excuses {
+    pub(crate) fn note(&mut self, core: &CoreHandle) {
+        let tenant = Tenant::default();
+        let metadata = core.cluster.metadata();
+        for (id, member) in &metadata.edges {
+            let edge = id.parse().expect("a valid id");
+            let feed = metadata.feed(edge);
+            let has_markers = feed.series(&tenant, SeriesKind::Spans).any(|series| {
+                let services = series.get(Feed::SERVICE);
+                services.is_none_or(|names| names.iter().any(|name| name.starts_with("request-")))
+            });
+            if !has_markers {
+                self.unreported_ms.insert(member.region.clone(), now_ms());
+            }
+            if core.rules.is_unhealed(edge, &BTreeSet::from([tenant.clone()])) {
+                self.unhealed_ms.insert(member.region.clone(), now_ms());
+            }
+        }
+    }
+}
+
 /// `is_safe` says whether no fault has destroyed data of a region.
 pub(crate) fn answers_are_complete(
     answers: &Answers,
+    excuses: &Excuses,
     oracle: &Oracle,
     is_safe: impl Fn(&str) -> bool,
 ) -> Result<(), Violation> {
     let markers = oracle.markers().filter(|marker| marker.series.tenant == "default");
     let markers = Vec::from_iter(markers);
+    let is_excused = |last_ms: &BTreeMap<String, i64>, marker: &Marker<'_>, read_ms: i64| {
+        last_ms.get(&marker.series.region).is_some_and(|last| *last >= read_ms - REPLICA_LAG_MS)
+    };
     let is_due = |marker: &Marker<'_>, read_ms: i64, complete_to_ms: i64| {
         marker.window_ms <= complete_to_ms
+            && !is_excused(&excuses.unreported_ms, marker, read_ms)
             && is_safe(&marker.series.region)
             && marker.is_awaited(&answers.timelines, read_ms - REPLICA_LAG_MS)
     };
     for &(time_ms, value) in &answers.recorded {
-        let least = markers.iter().filter(|marker| is_due(marker, time_ms, time_ms)).count();
+        let due = markers.iter().filter(|marker| is_due(marker, time_ms, time_ms));
+        let least = due.filter(|marker| !is_excused(&excuses.unhealed_ms, marker, time_ms)).count();
         let sent = markers.iter().filter(|marker| marker.window_ms <= time_ms);
         let most: u64 = sent.map(|marker| marker.most).sum();
         if !(least as f64..=most as f64).contains(&value) {
