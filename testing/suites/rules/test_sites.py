@@ -42,6 +42,7 @@ RESTART_MINUTE, CUT_MINUTES = 7, 20
 
 @pytest.mark.long(minutes=28)
 @pytest.mark.root("partitions the network")
+@pytest.mark.timeout(40 * MINUTE)
 def test_a_site_that_is_cut_off_watches_itself_and_disturbs_no_other(tmp_path):
     tools.require("prometheus-alertmanager")  # The namespace has no access to packages.
     over = threading.Event()
