@@ -28,14 +28,23 @@ pub(crate) fn local_series(
     });
     let for_awaited = cluster.clone();
     options.not_awaited = Arc::new(move || for_awaited.membership().not_awaited());
+    let for_scopes = cluster.clone();
+    options.outside_scope = Arc::new(move |tenant| {
+        let metadata = for_scopes.metadata();
+        let outside = metadata.edges.iter().filter(|(_, edge)| !metadata.may_feed(edge, tenant));
+        outside.filter_map(|(id, _)| id.parse().ok()).collect()
+    });
     let for_names = cluster.clone();
     options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
     let for_feeds = cluster.clone();
     options.feed = Arc::new(move |edge| for_feeds.metadata().feed(edge));
     let for_losses = cluster.clone();
-    options.losses = Arc::new(move |from_ms, to_ms| {
+    options.losses = Arc::new(move |tenant, from_ms, to_ms| {
         let metadata = for_losses.metadata();
-        let losses = metadata.losses.unacknowledged().filter(|loss| loss.overlaps(from_ms, to_ms));
+        let losses = metadata
+            .losses
+            .unacknowledged()
+            .filter(|loss| loss.overlaps(from_ms, to_ms) && loss.concerns(tenant));
         let warning = |loss: &DataLoss| {
             format!(
                 "data that arrived {} may be missing from this answer: the cluster has recorded this as loss {}",

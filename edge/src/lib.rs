@@ -50,6 +50,7 @@ pub use dedup::FingerprintSample;
 pub use delivery::copy_queue::CopyQueue;
 pub use delivery::joined_cluster::{ClusterId, JoinedCluster};
 pub use delivery::link_report::link_metrics;
+pub use delivery::registry_file::saved_scope;
 pub use delivery::remote_shards::{RemoteShards, Removed};
 pub use departure::{LeaveError, leave};
 pub use edge::{BootIdentity, Edge};

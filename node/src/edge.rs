@@ -23,14 +23,15 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 use tributary_access::Permission;
+use tributary_admin_proto::NodeCredentials;
 use tributary_client::GrpcRegistrar;
 use tributary_config::{Config, LinkTransport};
-use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards, leave, link_metrics};
+use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards, leave, link_metrics, saved_scope};
 use tributary_http::{Methods, Routes};
 use tributary_identity::{CredentialsError, NodeIdentity, Role, follow_cores, renew_as_edge};
 use tributary_link::tcp::SystemNetwork;
 use tributary_link::{Addresses, Link, ProtocolErrors};
-use tributary_model::Labels;
+use tributary_model::{EdgeScope, Labels};
 use tributary_proto::node::CoreAddress;
 use tributary_runtime::{SystemClock, TaskGroup};
 use xxhash_rust::xxh3::xxh3_64;
@@ -53,10 +54,14 @@ const COPY_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an edge whose registration has expired tries to join again.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The edge has joined again, and its process has to start anew.
+/// Why the process of an edge has to start anew.
 #[derive(Debug, thiserror::Error)]
-#[error("the edge's registration had expired, and it has joined again")]
-pub struct Rejoined;
+pub enum Restart {
+    #[error("the edge's registration had expired, and it has joined again")]
+    Rejoined,
+    #[error("the labels in the edge's scope have changed, and it starts again with them")]
+    OtherLabels,
+}
 
 /// Runs until SIGINT or SIGTERM, and then leaves the cluster.
 pub async fn run(options: Options) -> Result<()> {
@@ -107,11 +112,13 @@ pub async fn run(options: Options) -> Result<()> {
     announce_readiness(&banner(name, &process, &addresses));
     let joined = process.options().joining.join.clone();
     let delay = process.stop_delay();
+    let labels = process.config().edge.external_labels.clone();
     let ended = tokio::select! {
         biased;
         () = signals.received_with_delay(port.health.clone(), delay) => Ok(()),
         removed = shards.clone().keep_in_touch(edge.id(), edge.metrics().clone()) => Err(removed.into()),
         failed = Box::pin(cluster.keep_credentials(&joined)) => Err(failed),
+        () = shards.await_other_labels(&labels) => Err(Restart::OtherLabels.into()),
         failure = process.failed() => Err(failure),
         failure = port.failed() => Err(failure),
     };
@@ -168,7 +175,8 @@ async fn open(
     let folder = DataFolder::open_for_edge(&options).await?;
     let identity = folder.identity(Role::Edge, &options.joining, &options.config).await?;
     let name = identity.link.name().short().to_owned();
-    follow_token(&identity, &ports, &mut options.config);
+    follow_scope(&identity, saved_scope(&*folder.disk).await?, &mut options.config);
+    check_hosts(&identity, &ports, &options.config);
     spread_flushes(&name, &mut options.config);
     inputs::check(&options.config)?;
     let process = Process::new(options, ports, folder, Some(identity.clone()), health)?;
@@ -230,7 +238,7 @@ async fn rejoin_after(error: anyhow::Error, process: &Process) -> anyhow::Error 
     }
     let joining = Box::pin(joining.register_anew(Role::Edge, config, &*process.folder().disk));
     match tokio::time::timeout(REJOIN_TIMEOUT, joining).await {
-        Ok(Ok(())) => Rejoined.into(),
+        Ok(Ok(())) => Restart::Rejoined.into(),
         Ok(Err(_)) | Err(_) => error,
     }
 }
@@ -239,18 +247,27 @@ fn region_of(process: &Process) -> String {
     process.config().edge.external_labels.get("region").cloned().unwrap_or_default()
 }
 
-/// The token of an edge decides on its region and its host names, whatever the configuration says.
-fn follow_token(identity: &NodeIdentity, ports: &Ports, config: &mut Config) {
-    let region = identity.credentials().location;
-    if !region.is_empty()
-        && config
-            .edge
-            .external_labels
-            .insert("region".into(), region.clone())
-            .is_some_and(|configured| configured != region)
-    {
-        warn!(region, "the edge has the region of its token, and not that in edge.external_labels");
+/// The cores drop the data of an edge that lacks the labels of its scope, so these win over the
+/// configuration. Its token gives the first ones.
+fn follow_scope(identity: &NodeIdentity, saved: Option<EdgeScope>, config: &mut Config) {
+    let fixed = saved.map(|scope| scope.labels).unwrap_or_else(|| {
+        let NodeCredentials { mut labels, location, .. } = identity.credentials();
+        labels.extend((!location.is_empty()).then(|| (EdgeScope::REGION.into(), location)));
+        labels
+    });
+    for (name, value) in fixed {
+        let configured = config.edge.external_labels.insert(name.clone(), value.clone());
+        if configured.is_some_and(|configured| configured != value) {
+            warn!(
+                value,
+                "the edge has the {name} of its token or its scope, and not that in edge.external_labels"
+            );
+        }
     }
+}
+
+/// The token of an edge decides on its host names, whatever the configuration says.
+fn check_hosts(identity: &NodeIdentity, ports: &Ports, config: &Config) {
     let lacks_names = config.listen.hosts.iter().any(|name| !identity.hosts.contains(name));
     let has_own_certificate = !config.listen.tls.cert_file.is_empty() || config.listen.tls.insecure;
     if !has_own_certificate && (lacks_names || (ports.is_exposed() && identity.hosts.is_empty())) {

@@ -68,6 +68,7 @@ fn receivers(
 ) -> Receivers {
     let options = receivers::Options {
         keys,
+        hosts: process.endpoints().guard().hosts.clone(),
         tls,
         ..crate::options::receivers(&process.config().receivers, process.budgets())
     };

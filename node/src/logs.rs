@@ -12,12 +12,14 @@ use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow};
 use tracing::Dispatch;
-use tracing_subscriber::fmt::format::FmtSpan;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FmtSpan, FormatFields, Writer};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
 use tributary_config::{Format, Level, Log};
+use tributary_model::escape_controls;
 use tributary_query::report;
 
 /// The environment variable that overrides the configured level.
@@ -47,10 +49,26 @@ fn subscriber(
 ) -> Dispatch {
     let lines = fmt::layer().with_writer(writer).with_span_events(FmtSpan::CLOSE);
     let lines = match format {
-        Format::Text => lines.with_ansi(has_colours).boxed(),
+        Format::Text => lines.with_ansi(has_colours).fmt_fields(EscapedFields).boxed(),
         Format::Json => lines.json().flatten_event(true).boxed(),
     };
     registry().with(lines.with_filter(filter)).with(report::layer()).into()
+}
+
+/// Writes the message and the fields of a line of text. They may have names that a client or an
+/// edge has chosen, which must neither control the terminal nor begin a line of their own.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'w>,
+        fields: R,
+    ) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape_controls(&text))
+    }
 }
 
 fn filter(log: &Log, from_env: Option<&str>) -> Result<EnvFilter> {
@@ -112,6 +130,17 @@ mod tests {
         assert_eq!(inner["span"]["name"], "evaluate", "{json}");
         assert_eq!(inner["spans"][0]["tenant"], "shop", "{json}");
         assert!(inner["time.busy"].is_string() && inner["time.idle"].is_string(), "{json}");
+    }
+
+    #[test]
+    fn names_cannot_control_the_terminal_or_forge_a_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let writer = BoxMakeWriter::new(file.reopen().unwrap());
+        let subscriber = subscriber(Format::Text, EnvFilter::new("info"), writer, false);
+        let name = "a\x1b[2J\nb";
+        dispatcher::with_default(&subscriber, || tracing::info!(%name, "seen {name}"));
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        assert!(log.contains("name=a") && !log.trim_end().contains(char::is_control), "{log}");
     }
 
     #[test]

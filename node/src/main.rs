@@ -250,7 +250,9 @@ fn main() {
         Command::Check { file } => check_config(&file),
     };
     exit(ended.unwrap_or_else(|error| {
-        eprintln!("tributary: {error:#}");
+        let lines =
+            Vec::from_iter(format!("{error:#}").lines().map(tributary_model::escape_controls));
+        eprintln!("tributary: {}", lines.join("\n"));
         FAILURE
     }));
 }
@@ -388,7 +390,7 @@ fn run<F: Future<Output = Result<()>>>(
             tracing::warn!("{error}, and restarts now");
             Err(start_again()).context("cannot start again")
         }
-        (Err(error), _) if error.is::<edge::Rejoined>() => {
+        (Err(error), _) if error.is::<edge::Restart>() => {
             tracing::info!("{error}");
             Err(start_again()).context("cannot start again")
         }

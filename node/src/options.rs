@@ -183,6 +183,7 @@ pub(crate) fn receivers(receivers: &Receivers, budgets: &Budgets) -> receivers::
     });
     receivers::Options {
         keys: usual.keys,
+        hosts: usual.hosts,
         tls: usual.tls,
         limits: Limits {
             request_bytes: receivers.max_request_size.in_memory(),

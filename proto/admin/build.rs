@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     messages.btree_map(["."]);
     // Data folders hold this message as JSON. It has a private key, which must not reach a log.
     messages.type_attribute("NodeCredentials", "#[derive(serde::Serialize, serde::Deserialize)]");
+    messages.field_attribute("NodeCredentials.labels", "#[serde(default)]");
     messages.skip_debug([".tributary.admin.v1.NodeCredentials"]);
     // The HTTP API and `ctl` have these as JSON.
     for name in [

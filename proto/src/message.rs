@@ -52,7 +52,7 @@ pub struct DeltaBatch {
 pub enum Ack {
     /// The message is applied, and is durable together with its watermark.
     Applied,
-    /// The message is applied and durable, but the shard has dropped samples of the batch, or an
+    /// The message is applied and durable, but the cores have dropped rows of the batch, or an
     /// operator has skipped it. So the shard may lack labels that the batch had.
     AppliedInPart,
     /// The batch was applied before, with the same digest.

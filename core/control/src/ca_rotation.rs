@@ -16,10 +16,10 @@ use tributary_access::Fingerprint;
 use tributary_admin_proto::GetCaResponse;
 use tributary_identity::NodeIdentity;
 use tributary_link::PeerIdentity;
-use tributary_link::pki::{CertificateAuthority, TrustedCas, fingerprint_of};
-use tributary_metadata::{CaChange, MetadataCommand, Rejection};
+use tributary_link::pki::{CertificateAuthority, PeerName, TrustedCas, fingerprint_of};
+use tributary_metadata::{AuditEvent, AuditRecord, CaChange, MetadataCommand, Rejection};
 use tributary_proto::link::{FetchCa, FetchedCa};
-use tributary_raft::Cluster;
+use tributary_raft::{Cluster, log_record};
 
 use crate::error::ControlError;
 
@@ -99,12 +99,40 @@ impl CaRotation {
         }
     }
 
-    /// Whoever has the previous CA's key can forge a core's name, but not its public key.
-    pub(crate) fn answer(&self, peer: &PeerIdentity, request: FetchCa) -> Option<FetchedCa> {
-        self.cluster.membership().cores.values().find(|core| core.key == peer.key.to_string())?;
-        let found = self.identity.as_ref()?.find_ca(request.sha256.try_into().ok()?)?;
+    /// Whoever has the previous CA's key can forge a core's name, but not its public key. A copy of a
+    /// core's identity has that too, so a core that has confirmed the CA does not get it again.
+    pub(crate) async fn answer(
+        &self,
+        peer: &PeerIdentity,
+        request: FetchCa,
+    ) -> Result<FetchedCa, ControlError> {
+        let refusal =
+            || ControlError::unavailable("this core lacks that CA, or the caller does not need it");
+        let hash = request.sha256.try_into().map_err(ControlError::invalid)?;
+        let found = self.identity()?.find_ca(hash).ok_or_else(refusal)?;
+        let metadata = self.cluster.latest_metadata().await?;
+        let key = peer.key.to_string();
+        let is_member = metadata.membership.cores.values().any(|core| core.key == key);
+        let has_it =
+            metadata.registrations.for_key(&key).is_some_and(|(_, node)| node.ca == Some(hash));
+        if !is_member || has_it {
+            return Err(refusal());
+        }
+        self.record_transfer(hash, &peer.name).await?;
         let CertificateAuthority { certificate, key, cross_certificate } = found;
-        Some(FetchedCa { certificate, key, cross_certificate })
+        Ok(FetchedCa { certificate, key, cross_certificate })
+    }
+
+    /// Has to succeed before the private key of a CA leaves this core.
+    pub(crate) async fn record_transfer(
+        &self,
+        ca: Fingerprint,
+        to: &PeerName,
+    ) -> Result<(), ControlError> {
+        let event = AuditEvent::new("ca.transfer", format!("the private key of {ca} to {to}"));
+        let record = AuditRecord { error: Some(String::new()), ..self.cluster.audit_record(event) };
+        log_record(&record);
+        Ok(Box::pin(self.cluster.change(MetadataCommand::RecordAudit(record))).await?)
     }
 
     /// Checks that this core may issue certificates to an edge, and notes which CA that has saved.

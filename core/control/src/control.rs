@@ -17,7 +17,7 @@ use crate::ca_rotation::CaRotation;
 use crate::cardinality::Cardinality;
 use crate::core_registry::CoreRegistry;
 use crate::disk::DiskMonitor;
-use crate::edges::{DuplicateFinder, EdgeRegistry, RelayService};
+use crate::edges::{DuplicateFinder, EdgeAccounts, EdgeRegistry, RelayService};
 use crate::registrations::Registrations;
 use crate::settings::ClusterSettings;
 use crate::shard_repairs::ShardRepairs;
@@ -52,6 +52,7 @@ pub struct Control {
     pub duplicates: DuplicateFinder,
     pub(crate) cluster: Cluster,
     pub(crate) reports: Arc<EdgeReports>,
+    pub(crate) accounts: EdgeAccounts,
 }
 
 impl Control {
@@ -107,6 +108,7 @@ impl Control {
             cardinality,
             cluster,
             reports,
+            accounts: EdgeAccounts::default(),
         }
     }
 
@@ -118,6 +120,8 @@ impl Control {
                 self.cores.replace_dead_core().await;
                 self.edges.expire().await;
                 self.relay.expire();
+                self.reports.expire();
+                self.accounts.expire(&self.cluster.metadata().registrations);
                 self.duplicates.send_to_leader().await;
                 sleep(CHECK_EVERY).await;
             }

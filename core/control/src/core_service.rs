@@ -13,7 +13,7 @@ use tributary_proto::link::{
 use tributary_raft::{MembershipError, ReplicaService, ShardReader};
 
 use crate::control::Control;
-use crate::edges::{EdgeService, Redirects};
+use crate::edges::{EdgeService, Redirects, check_ids, is_removed};
 use crate::error::ControlError;
 
 /// Checks who sends a request of the link, and hands it to the service that answers it.
@@ -30,42 +30,20 @@ impl LinkService for CoreService {
     }
 
     fn is_removed(&self, peer: &PeerIdentity) -> bool {
-        !peer.name.is_core() && self.edge_service(peer).is_removed()
+        !peer.name.is_core() && is_removed(&self.control.cluster, peer)
     }
 
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind {
-        self.control.cluster.count_request(&request, bulk.len());
-        let edges = self.edge_service(peer);
-        let answer = match request {
-            RequestKind::Hello(request) => edges.hello(request).await,
-            RequestKind::Propose(request) => edges.propose(request, bulk).await,
-            RequestKind::ProposeBundle(request) => edges.propose_bundle(request, bulk).await,
-            RequestKind::Watch(request) => edges.watch(request).await,
-            RequestKind::ShareDecisions(request) if !peer.name.is_core() => {
-                edges.share_decisions(request).await
-            }
-            RequestKind::ElectReplicas(request) if !peer.name.is_core() => {
-                edges.elect_replicas(request).await
-            }
-            RequestKind::ListProducers(request) if !peer.name.is_core() => {
-                Box::pin(edges.list_producers(request)).await
-            }
-            RequestKind::ReportLoss(request) if !peer.name.is_core() => {
-                Box::pin(edges.report_loss(request)).await
-            }
-            RequestKind::ShareNames(request) if !peer.name.is_core() => {
-                Box::pin(edges.share_names(request)).await
-            }
-            RequestKind::UpdateCopy(request) if !peer.name.is_core() => {
-                Box::pin(edges.update_copy(request, &self.control.tenants.rules)).await
-            }
-            _ if !peer.name.is_core() => {
-                Ok(ResponseKind::Rejected(format!("{} is not a core", peer.name)))
-            }
-            request if self.is_revoked(peer) => Ok(self.answer_removed_core(&request)),
-            request => Ok(self.answer_core(peer, request, bulk).await),
-        };
-        answer.unwrap_or_else(Into::into)
+        let control = &*self.control;
+        control.cluster.count_request(&request, bulk.len());
+        if !peer.name.is_core() {
+            let service = EdgeService::new(control, &self.redirects, peer);
+            service.answer(request, bulk).await.unwrap_or_else(Into::into)
+        } else if self.is_revoked(peer) {
+            self.answer_removed_core(&request)
+        } else {
+            self.answer_core(peer, request, bulk).await
+        }
     }
 }
 
@@ -94,10 +72,14 @@ impl CoreService {
             RequestKind::Status(_) => {
                 ResponseKind::Status(status.own_status().await.encode_to_vec().into())
             }
-            RequestKind::FetchCa(request) => match self.control.ca.answer(peer, request) {
-                Some(ca) => ResponseKind::FetchCa(ca),
-                None => unavailable("this core lacks that CA, or does not know the caller"),
-            },
+            RequestKind::FetchCa(request) => {
+                let fetched = Box::pin(self.control.ca.answer(peer, request)).await;
+                fetched.map_or_else(unavailable, ResponseKind::FetchCa)
+            }
+            RequestKind::CheckIds(request) => {
+                let checked = Box::pin(check_ids(cluster, request)).await;
+                checked.map_or_else(unavailable, ResponseKind::CheckIds)
+            }
             RequestKind::Usage(_) => ResponseKind::Usage(usage.own_usage()),
             RequestKind::CountLabelSets(request) => {
                 let counts = Box::pin(self.control.cardinality.count_here(&request)).await;
@@ -116,20 +98,6 @@ impl CoreService {
                 Err(error) => unavailable(error),
             },
             request => self.replicas.answer(request, bulk).await.unwrap_or_else(unavailable),
-        }
-    }
-
-    fn edge_service<'a>(&'a self, peer: &'a PeerIdentity) -> EdgeService<'a> {
-        let Control { cluster, reports, relay, duplicates, templates, .. } = &*self.control;
-        let redirects = &self.redirects;
-        EdgeService {
-            cluster,
-            reports,
-            redirects,
-            relay,
-            duplicates,
-            learner: &templates.learner,
-            peer,
         }
     }
 

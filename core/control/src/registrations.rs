@@ -8,13 +8,15 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
+use tributary_access::stored::Field;
 use tributary_access::{Fingerprint, new_key};
 use tributary_admin_proto::{
     JoinRequest, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
 };
 use tributary_identity::issue_credentials;
-use tributary_link::pki::{PeerName, PublicKey, TrustedCas};
-use tributary_metadata::{Applicant, JoinRejection, MetadataCommand, Rejection, Token};
+use tributary_link::pki::{NodeKey, PeerName, PublicKey, TrustedCas, fingerprint_of};
+use tributary_metadata::{Applicant, JoinRejection, MetadataCommand, Rejection, Token, TokenFault};
+use tributary_model::EdgeScope;
 use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
 
@@ -23,7 +25,7 @@ use crate::ca_rotation::CaRotation;
 use crate::edges::EdgeRegistry;
 use crate::error::ControlError;
 use crate::status::ClusterStatus;
-use crate::tokens::check_location_and_hosts;
+use crate::tokens::{check_location_and_hosts, read_scope, with_scope};
 
 /// A name leaves space for the suffix that makes it unique.
 const MAX_WANTED_NAME_BYTES: usize = 54;
@@ -47,7 +49,7 @@ impl Registrations {
     }
 
     /// Registers a node that has a valid token. A node that is registered already gets its
-    /// credentials again.
+    /// credentials again, but a core only while the cluster knows its token.
     pub async fn join(&self, request: JoinRequest) -> Result<NodeCredentials, ControlError> {
         let JoinRequest { proof, secret, is_core, wanted_name, region, hosts } = request;
         let key = PublicKey::proven(&proof.unwrap_or_default(), "Join", &secret)?;
@@ -69,7 +71,7 @@ impl Registrations {
             hosts,
         })
         .await?;
-        self.credentials(&key, is_core)
+        self.credentials(&key, is_core).await
     }
 
     /// Registers a node for which its platform has vouched, as Kubernetes does for a pod. The
@@ -81,6 +83,7 @@ impl Registrations {
         name: PeerName,
         location: String,
         hosts: Vec<String>,
+        scope: Option<EdgeScope>,
     ) -> Result<NodeCredentials, ControlError> {
         let key = PublicKey::proven(&request.proof.unwrap_or_default(), "Join", &request.secret)?;
         let is_core = name.is_core();
@@ -89,7 +92,7 @@ impl Registrations {
         let state = self.cluster.latest_metadata().await?;
         let now_ms = self.cluster.now_ms();
         if state.registrations.for_key(&key.fingerprint().to_string()).is_some() {
-            return self.credentials(&key, is_core);
+            return self.credentials(&key, is_core).await;
         }
         if state.edges.values().any(|edge| edge.name == name && edge.is_awaited()) {
             warn!(%name, "an edge that had not signed off is back with an empty data folder: the counts that it had not sent are lost");
@@ -105,7 +108,9 @@ impl Registrations {
             hosts,
             uses_left: 1,
             expires_ms: now_ms + VOUCHED_TOKEN_MS,
+            scope: scope.map(|scope| read_scope(&self.cluster, scope.to_field())).transpose()?,
         };
+        let token = with_scope(&self.cluster, token);
         let key_text = key.fingerprint().to_string();
         let applicant = Applicant {
             token: fingerprint,
@@ -119,7 +124,7 @@ impl Registrations {
         self.cluster.change(MetadataCommand::CreateToken { fingerprint, token, now_ms }).await?;
         self.cluster.change(MetadataCommand::Join(applicant)).await?;
         self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?;
-        self.credentials(&key, is_core)
+        self.credentials(&key, is_core).await
     }
 
     /// Issues new certificates for an edge.
@@ -133,15 +138,16 @@ impl Registrations {
             self.catch_up().await?;
         }
         self.ca.before_renewal(key.fingerprint(), saved).await?;
-        self.credentials(&key, false)
+        self.credentials(&key, false).await
     }
 
-    /// Replaces the operator key, for a caller that has the private key of a core.
+    /// Replaces the operator key, for a caller that has the private key of a core. That key outlasts a
+    /// rotation, after which the caller needs that of the new CA too.
     pub async fn recover_key(
         &self,
         request: RecoverKeyRequest,
     ) -> Result<RegistryChanged, ControlError> {
-        let RecoverKeyRequest { proof, sha256 } = request;
+        let RecoverKeyRequest { proof, sha256, ca_proof } = request;
         let key = PublicKey::proven(&proof.unwrap_or_default(), "RecoverKey", &sha256)?
             .fingerprint()
             .to_string();
@@ -149,6 +155,13 @@ impl Registrations {
         let core =
             membership.staying().find(|(_, core)| core.key == key && !membership.has_revoked(&key));
         let (_, core) = core.ok_or(ControlError::NotACore)?;
+        if let Some(cas) = membership.trusted_cas {
+            let ca = self.ca.identity()?.find_ca(cas.current).ok_or(ControlError::NotACore)?;
+            let signer = PublicKey::proven(&ca_proof.unwrap_or_default(), "RecoverKey", &sha256)?;
+            if signer.fingerprint() != NodeKey::from_pem(&ca.key)?.public().fingerprint() {
+                return Err(ControlError::NotACore);
+            }
+        }
         warn!(
             core = core.name,
             "the operator key was replaced by a request signed with a core's private key"
@@ -186,6 +199,12 @@ impl Registrations {
         }
         let registrations = self.cluster.metadata().registrations.clone();
         if registrations.for_key(&applicant.key).is_some() {
+            // A copy of a core's identity has no token, and a rotation of the CA revokes all tokens.
+            let token = registrations.tokens.get(&applicant.token);
+            if applicant.is_core && !token.is_some_and(|token| token.is_for_cores) {
+                let unknown = JoinRejection::Token { fault: TokenFault::Unknown, is_core: true };
+                return Err(Rejection::Join(unknown).into());
+            }
             return Ok(());
         }
         let (name, token) = registrations.admit(&applicant).map_err(Rejection::Join)?;
@@ -247,7 +266,11 @@ impl Registrations {
 
     /// Issues certificates for a registered public key. Only a call of `Join` by a core gets the
     /// CA's private key.
-    fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, ControlError> {
+    async fn credentials(
+        &self,
+        key: &PublicKey,
+        is_core: bool,
+    ) -> Result<NodeCredentials, ControlError> {
         let state = self.cluster.metadata();
         let membership = self.cluster.membership();
         let registered = state.registrations.for_key(&key.fingerprint().to_string());
@@ -256,10 +279,14 @@ impl Registrations {
             return Err(REMOVED);
         };
         let ca = &self.ca.identity()?.issuer();
+        if let Some(hash) = fingerprint_of(&ca.certificate).filter(|_| is_core) {
+            self.ca.record_transfer(hash, name).await?;
+        }
         let node = NodeCredentials {
             name: name.to_string(),
             location: registration.location.clone(),
             hosts: registration.hosts.clone(),
+            labels: registration.scope.clone().unwrap_or_default().labels,
             ca_key: if is_core { ca.key.clone() } else { String::new() },
             cores: membership.addresses(),
             ..NodeCredentials::default()

@@ -24,7 +24,16 @@ pub(crate) async fn change_registry(
     status: &ClusterStatus,
     wanted: RegistryChange,
 ) -> Result<RegistryChanged, ControlError> {
-    cluster.change(MetadataCommand::ChangeRegistry(wanted)).await?;
+    change_registry_with(cluster, status, MetadataCommand::ChangeRegistry(wanted)).await
+}
+
+/// Does the same with any command that raises the version of the tenant registry.
+pub(crate) async fn change_registry_with(
+    cluster: &Cluster,
+    status: &ClusterStatus,
+    command: MetadataCommand,
+) -> Result<RegistryChanged, ControlError> {
+    cluster.change(command).await?;
     let version = cluster.metadata().tenant_registry.version;
     let began = Instant::now();
     let edges = EdgeRegistry::new(cluster.clone(), status.clone());

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::time::{sleep, timeout};
 use tributary_access::{Key, RegistryChange, Role, TenantSpec};
 use tributary_admin_proto::{RegistryChanged, TenantStatus};
 use tributary_metadata::{AuditEvent, MetadataCommand};
 use tributary_model::{Naming, Tenant};
-use tributary_proto::link::TenantCounts;
+use tributary_proto::link::{Levels, TenantCounts};
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
@@ -19,6 +21,9 @@ use crate::error::ControlError;
 use crate::registry_change::change_registry;
 use crate::status::ClusterStatus;
 use crate::usage::UsageService;
+
+/// With the default window and grace period, an edge sends its data within 13 seconds.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct Tenants {
     pub(crate) cluster: Cluster,
@@ -95,19 +100,42 @@ impl Tenants {
             return Err(ControlError::BuiltInTenant(name));
         }
         self.rules.delete_all(&name).await?;
-        let everything = DeleteRequest {
-            id: DeleteId(rand::random()),
-            tenant: name.clone(),
-            groups: Some(Vec::new()),
-            naming: Naming::default(),
-            series: Vec::new(),
-            range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
-        };
+        let everything = self.everything_of(&name);
         self.cluster.log_delete(&everything).await?;
         let event = AuditEvent::new("series.delete", "all data").with_tenant(&name);
         let delete = Box::pin(self.cluster.store().delete(everything));
         self.cluster.audited(event, delete).await?.map_err(ControlError::unavailable)?;
-        change_registry(&self.cluster, &self.status, RegistryChange::DeleteTenant { name }).await
+        let change = RegistryChange::DeleteTenant { name: name.clone() };
+        let changed = change_registry(&self.cluster, &self.status, change).await?;
+        // The next tenant of this name must not get what the edges had in their open windows.
+        let _ = timeout(FLUSH_TIMEOUT, self.await_flushes()).await;
+        let delete = Box::pin(self.cluster.store().delete(self.everything_of(&name)));
+        delete.await.map_err(ControlError::unavailable)?;
+        Ok(changed)
+    }
+
+    fn everything_of(&self, tenant: &Tenant) -> DeleteRequest {
+        let erases = self.cluster.membership().level >= Levels::SCOPES;
+        DeleteRequest {
+            id: if erases { DeleteId::erasing(rand::random()) } else { DeleteId(rand::random()) },
+            tenant: tenant.clone(),
+            groups: Some(Vec::new()),
+            naming: Naming::default(),
+            series: Vec::new(),
+            range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
+        }
+    }
+
+    /// Waits until the edges that are on time have sent all that they have accepted so far.
+    async fn await_flushes(&self) {
+        let now_ms = self.cluster.now_ms();
+        let pending = now_ms - FLUSH_TIMEOUT.as_millis() as i64..now_ms;
+        let is_pending = |view: &View| {
+            view.completeness().live.iter().any(|(_, watermark_ms)| pending.contains(watermark_ms))
+        };
+        while self.cluster.store().views().iter().any(is_pending) {
+            sleep(Duration::from_millis(100)).await;
+        }
     }
 
     /// Finds a tenant that was applied or has data. Behind a proxy, a tenant needs no file.

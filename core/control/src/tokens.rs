@@ -1,10 +1,14 @@
 //! The tokens by which new nodes join.
 
 use tributary_access::Fingerprint;
+use tributary_access::stored::Field;
 use tributary_admin_proto::{CreateTokenRequest, TokenInfo};
 use tributary_identity::is_on_loopback;
 use tributary_link::pki::{PeerName, check_host};
 use tributary_metadata::{MetadataCommand, Token};
+use tributary_model::EdgeScope;
+use tributary_proto::link::Levels;
+use tributary_proto::node;
 use tributary_raft::Cluster;
 
 use crate::error::ControlError;
@@ -25,7 +29,7 @@ impl Tokens {
             .iter()
             .filter(|(_, token)| token.uses_left > 0 && token.expires_ms > now_ms);
         let info = |(fingerprint, token): (&Fingerprint, &Token)| {
-            let Token { is_for_cores, name, location, hosts, uses_left, expires_ms } =
+            let Token { is_for_cores, name, location, hosts, uses_left, expires_ms, scope } =
                 token.clone();
             TokenInfo {
                 id: Token::id(fingerprint),
@@ -35,6 +39,7 @@ impl Tokens {
                 hosts,
                 uses_left,
                 expires_ms,
+                scope: scope.to_field(),
             }
         };
         usable.map(info).collect()
@@ -43,7 +48,10 @@ impl Tokens {
     /// Returns the addresses of the admin ports.
     pub async fn create(&self, request: CreateTokenRequest) -> Result<Vec<String>, ControlError> {
         let fingerprint = Fingerprint::try_from(request.sha256).map_err(ControlError::invalid)?;
-        let token = read_token(request.token.unwrap_or_default()).map_err(ControlError::invalid)?;
+        let mut info = request.token.unwrap_or_default();
+        let scope = info.scope.take().map(|scope| read_scope(&self.cluster, scope)).transpose()?;
+        let token = read_token(info, scope).map_err(ControlError::invalid)?;
+        let token = with_scope(&self.cluster, token);
         let cores: Vec<_> =
             self.cluster.membership().addresses().into_iter().map(|core| core.admin).collect();
         if token.is_for_cores
@@ -64,10 +72,10 @@ impl Tokens {
         Ok(cores)
     }
 
+    /// Also revokes the tokens that are used up, with which a core can repeat its `Join`.
     pub async fn revoke_all(&self) -> Result<(), ControlError> {
-        self.cluster.latest_metadata().await?;
-        for token in self.list() {
-            self.revoke(&token.id).await?;
+        for &fingerprint in self.cluster.latest_metadata().await?.registrations.tokens.keys() {
+            self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?;
         }
         Ok(())
     }
@@ -87,14 +95,47 @@ impl Tokens {
     }
 }
 
-fn read_token(info: TokenInfo) -> Result<Token, String> {
+/// Checks a scope that an operator has given.
+pub(crate) fn read_scope(
+    cluster: &Cluster,
+    scope: node::EdgeScope,
+) -> Result<EdgeScope, ControlError> {
+    if cluster.membership().level < Levels::SCOPES {
+        return Err(ControlError::invalid(
+            "release 0.1.0 does not know scopes: first run 'tributary ctl upgrade finish'",
+        ));
+    }
+    let invalid = || ControlError::invalid("a tenant's name has 1 to 64 of a-z, 0-9, - and _");
+    let scope = EdgeScope::from_field(scope).ok_or_else(invalid)?;
+    scope.check().map_err(ControlError::Invalid)?;
+    Ok(scope)
+}
+
+/// Gives a token for edges the default scope if it has none, once the cluster has scopes.
+pub(crate) fn with_scope(cluster: &Cluster, mut token: Token) -> Token {
+    if !token.is_for_cores && cluster.membership().level >= Levels::SCOPES {
+        token.scope.get_or_insert_default();
+    }
+    token
+}
+
+fn read_token(info: TokenInfo, scope: Option<EdgeScope>) -> Result<Token, String> {
     let TokenInfo { is_for_cores, name, location, hosts, uses_left, expires_ms, .. } = info;
     let name = Some(name).filter(|name| !name.is_empty());
     if let Some(name) = &name {
         PeerName::check_short(name).map_err(|error| error.to_string())?;
     }
     check_location_and_hosts(&location, &hosts)?;
-    let token = Token { is_for_cores, name, location, hosts, uses_left, expires_ms };
+    let token = Token { is_for_cores, name, location, hosts, uses_left, expires_ms, scope };
+    if token
+        .scope
+        .as_ref()
+        .is_some_and(|scope| is_for_cores || scope.labels.contains_key(EdgeScope::REGION))
+    {
+        return Err(
+            "only a token for edges has a scope, and its region is set with --region".into()
+        );
+    }
     if token.is_for_any_region()
         && (is_for_cores || token.name.is_some() || !token.hosts.is_empty())
     {

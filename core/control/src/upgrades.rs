@@ -81,8 +81,9 @@ impl Upgrades {
         release: String,
     ) -> Result<Option<UpgradeWait>, ControlError> {
         check_name(&release)?;
+        let state = self.cluster.metadata();
         if let Err(refusal) =
-            self.cluster.metadata().rollout.check_lock(&node, &release, self.cluster.now_ms())
+            state.rollout.check_lock(&node, &release, self.cluster.now_ms(), &state.registrations)
         {
             return wait_or_fail(refusal);
         }

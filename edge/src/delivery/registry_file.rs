@@ -5,6 +5,7 @@ use bytes::Bytes;
 use tracing::warn;
 use tributary_access::TenantRegistry;
 use tributary_disk::Files;
+use tributary_model::EdgeScope;
 
 const FILE: &str = "TENANTS";
 
@@ -16,6 +17,11 @@ pub(crate) async fn load(files: &dyn Files) -> tributary_disk::Result<Option<Ten
         warn!("the file {FILE} is damaged, so the edge knows no API keys until it reaches a core");
     }
     Ok(tenant_registry)
+}
+
+/// The scope that an edge has got last.
+pub async fn saved_scope(files: &dyn Files) -> tributary_disk::Result<Option<EdgeScope>> {
+    Ok(load(files).await?.and_then(|tenant_registry| tenant_registry.edge_scope))
 }
 
 /// Saves what a core has sent, with the fields that the edge will know only after its upgrade.

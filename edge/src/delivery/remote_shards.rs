@@ -60,6 +60,8 @@ pub struct RemoteShards {
     is_signed_off: watch::Sender<bool>,
     clock: Arc<dyn Clock>,
     is_clock_wrong: Mutex<bool>,
+    /// The labels of the scope in the latest tenant registry that the edge has saved.
+    fixed_labels: watch::Sender<BTreeMap<String, String>>,
 }
 
 /// The cluster has removed the edge's registration.
@@ -98,6 +100,7 @@ impl RemoteShards {
             is_signed_off,
             clock,
             is_clock_wrong: Mutex::default(),
+            fixed_labels: watch::Sender::default(),
         })
     }
 
@@ -155,7 +158,11 @@ impl RemoteShards {
             }
             if let Some(encoded) = unsaved.clone() {
                 match registry_file::save(&*self.files, encoded).await {
-                    Ok(()) => unsaved = None,
+                    Ok(()) => {
+                        unsaved = None;
+                        let scope = self.access.tenant_registry().edge_scope.clone();
+                        self.fixed_labels.send_replace(scope.unwrap_or_default().labels);
+                    }
                     Err(error) => {
                         warn!(%error, "the tenant registry cannot be saved; will retry");
                     }
@@ -271,6 +278,14 @@ impl RemoteShards {
 
     pub fn cores(&self) -> watch::Receiver<Vec<CoreAddress>> {
         self.cores.subscribe()
+    }
+
+    /// Returns once the edge has saved a scope with a label that is not among these.
+    pub async fn await_other_labels(&self, own: &BTreeMap<String, String>) {
+        let differs = |fixed: &BTreeMap<String, String>| {
+            fixed.iter().any(|(name, value)| own.get(name) != Some(value))
+        };
+        let _ = self.fixed_labels.subscribe().wait_for(differs).await;
     }
 
     pub fn trusted_cas(&self) -> watch::Receiver<Option<TrustedCas>> {

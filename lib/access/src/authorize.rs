@@ -84,6 +84,22 @@ pub enum Denied {
         "the API key is unknown or was revoked. Edges accept an operator's API key only if it is read-only"
     )]
     UnknownKey,
+    #[error(
+        "the API key is unknown, was revoked, or is for a tenant outside the scope of this edge: see 'tributary ctl edge list'"
+    )]
+    UnknownKeyInScope,
+    #[error(
+        "the tenant is outside the scope of this edge: use another edge, or ask an operator to run 'tributary ctl edge scope'"
+    )]
+    OutsideScope,
+    #[error(
+        "this port asks for no API key, so web pages of other origins cannot use it: see receivers.cors and listen.allowed_hosts"
+    )]
+    OtherOrigin,
+    #[error(
+        "this port asks for no API key, so it serves only known host names: use localhost or an IP address, or add the name in the header Host to listen.allowed_hosts"
+    )]
+    OtherHost,
     #[error("the API key has expired: ask an operator for a new one")]
     Expired,
     #[error("the API key may not {}: ask an operator for one that may", .0.word())]
@@ -131,6 +147,7 @@ impl Denied {
             }
             Denied::NoKey
             | Denied::UnknownKey
+            | Denied::UnknownKeyInScope
             | Denied::Expired
             | Denied::PrincipalExpired
             | Denied::NotSignedIn(_) => StatusCode::UNAUTHORIZED,
@@ -206,6 +223,34 @@ impl Authorizer<'_> {
     }
 
     fn for_one(
+        &self,
+        policy: KeyPolicy,
+        sent: Option<Fingerprint>,
+        named: Option<&str>,
+        wanted: Permission,
+    ) -> Result<Caller, Denied> {
+        let decided = self.without_scope(policy, sent, named, wanted);
+        let Some(own) = self.tenant_registry.tenants_in_scope() else { return decided };
+        if !matches!(wanted, Permission::Data(_)) || sent == Some(self.probe_key) {
+            return decided;
+        }
+        match decided {
+            Err(Denied::NoKey) => Err(Denied::NoKey),
+            Err(Denied::UnknownKey) => Err(Denied::UnknownKeyInScope),
+            _ if named.is_some_and(|name| !own.contains(name)) => Err(Denied::OutsideScope),
+            Ok(caller) if !own.contains(&caller.tenant) => Err(Denied::OutsideScope),
+            // The request of another tenant would count as one of `default`.
+            Ok(_)
+                if policy == KeyPolicy::Optional
+                    && sent.is_some_and(|sent| !self.tenant_registry.keys.contains_key(&sent)) =>
+            {
+                Err(Denied::UnknownKeyInScope)
+            }
+            decided => decided,
+        }
+    }
+
+    fn without_scope(
         &self,
         policy: KeyPolicy,
         sent: Option<Fingerprint>,

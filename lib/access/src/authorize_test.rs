@@ -141,7 +141,7 @@ fn a_node_without_a_registry_lets_clients_try_again() {
 
 #[test]
 fn edges_know_only_read_only_operator_keys() {
-    let of_edges = tenant_registry().for_edges();
+    let of_edges = tenant_registry().for_edge(None);
     assert_eq!(
         decide(&of_edges, Required, "X-API-Key: operator", Observe),
         Err(Denied::UnknownKey)

@@ -19,6 +19,7 @@
 mod access;
 mod account;
 mod active_series;
+mod allowed_hosts;
 mod authorize;
 #[cfg(test)]
 mod authorize_test;
@@ -39,6 +40,7 @@ mod tenant_registry;
 
 pub use access::Access;
 pub use account::{Account, Volume};
+pub use allowed_hosts::AllowedHosts;
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
 pub use cardinality::{Restrictions, TemplateMode, TenantTemplates};
 pub use cipher::Cipher;
@@ -48,7 +50,7 @@ pub use connection_slots::{
 pub use credentials::{key_in, tenant_in};
 pub use key::{Key, Principal, Role, Scope};
 pub use name_sampler::NameSampler;
-pub use rate::OverLimit;
+pub use rate::{OverLimit, Rate};
 pub use refusal_log::RefusalLog;
 pub use secret::{Fingerprint, new_key, new_secret};
 pub use share::QueueShare;

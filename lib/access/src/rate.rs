@@ -24,7 +24,7 @@ pub struct OverLimit {
 /// A leaky bucket. The size of a request is known only once it is read, so the last request may
 /// overfill the bucket, and the next ones wait for that much longer.
 #[derive(Debug)]
-pub(crate) struct Rate {
+pub struct Rate {
     level: f64,
     leaked_at: Instant,
     pub(crate) total: u64,
@@ -34,12 +34,12 @@ pub(crate) struct Rate {
 }
 
 impl Rate {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub fn new(now: Instant) -> Self {
         Rate { level: 0.0, leaked_at: now, total: 0, measured_from: (now, 0), per_second: 0.0 }
     }
 
     /// Returns the number of seconds to wait, if the bucket is full.
-    pub(crate) fn wait_s(&mut self, limit: Option<u64>, now: Instant) -> Option<u64> {
+    pub fn wait_s(&mut self, limit: Option<u64>, now: Instant) -> Option<u64> {
         let elapsed = now - std::mem::replace(&mut self.leaked_at, now);
         let Some(limit) = limit.map(|limit| limit as f64) else {
             self.level = 0.0;
@@ -56,7 +56,7 @@ impl Rate {
     }
 
     /// Fills the bucket without changing the measured rate.
-    pub(crate) fn fill(&mut self, amount: u64) {
+    pub fn fill(&mut self, amount: u64) {
         self.level += amount as f64;
     }
 

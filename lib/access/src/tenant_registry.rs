@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_model::{TailSampling, Tenant};
+use tributary_model::{EdgeScope, TailSampling, Tenant};
 use tributary_span_names::{ServiceTemplates, TemplateChanges};
 
 use crate::cardinality::{Restrictions, TemplateMode, TenantTemplates};
@@ -24,6 +24,8 @@ pub struct TenantRegistry {
     pub templates: BTreeMap<Tenant, TenantTemplates>,
     /// A copy of the cluster's settings `store.retention`. Edges get no other settings.
     pub default_retention: Option<Retention>,
+    /// The scope of the edge that has got this part of the tenant registry.
+    pub edge_scope: Option<EdgeScope>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,11 +155,29 @@ impl TenantRegistry {
         self.keys.iter().find(|(_, key)| key.name == name).map(|(fingerprint, _)| *fingerprint)
     }
 
-    /// The part that edges get. It lacks the operators' API keys that can change the cluster.
-    pub fn for_edges(&self) -> TenantRegistry {
-        let mut part = self.clone();
+    /// The part that an edge gets. It lacks the operators' API keys that can change the cluster. If
+    /// the scope names tenants, it has nothing that is not theirs.
+    pub fn for_edge(&self, scope: Option<&EdgeScope>) -> TenantRegistry {
+        let mut part = TenantRegistry { edge_scope: scope.cloned(), ..self.clone() };
         part.keys.retain(|_, key| key.role != Role::Operator { is_read_only: false });
+        if let Some(own) = scope.and_then(|scope| scope.tenants.as_ref()) {
+            part.tenants.retain(|tenant, _| own.contains(tenant));
+            part.restrictions.retain(|tenant, _| own.contains(tenant));
+            part.templates.retain(|tenant, _| own.contains(tenant));
+            part.keys.retain(|_, key| match &mut key.role {
+                Role::Tenants { tenants, .. } => {
+                    tenants.retain(|tenant| own.contains(tenant));
+                    !tenants.is_empty()
+                }
+                Role::Operator { .. } => false,
+            });
+        }
         part
+    }
+
+    /// The tenants of this edge, unless it serves all.
+    pub(crate) fn tenants_in_scope(&self) -> Option<&BTreeSet<Tenant>> {
+        self.edge_scope.as_ref()?.tenants.as_ref()
     }
 
     /// An error is the reason why the change was rejected. The tenant registry is then unchanged.

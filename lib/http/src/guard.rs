@@ -12,7 +12,8 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tonic::Status;
 use tributary_access::{
-    Access, Caller, ConnectionActivity, Denied, KeyPolicy, Permission, Principal, Scope,
+    Access, AllowedHosts, Caller, ConnectionActivity, Denied, KeyPolicy, Permission, Principal,
+    Scope,
 };
 use tributary_runtime::{Clock, Counter};
 
@@ -27,6 +28,7 @@ type Requirement = Arc<dyn Fn(&Request, &MatchedPath) -> Option<Permission> + Se
 pub struct Guard {
     pub access: Arc<Access>,
     pub keys: KeyPolicy,
+    pub hosts: AllowedHosts,
     pub clock: Arc<dyn Clock>,
     /// The requests that were rejected.
     pub denied: Arc<Counter>,
@@ -70,6 +72,7 @@ impl Guard {
         sender: Option<&Arc<ConnectionActivity>>,
         wanted: Permission,
     ) -> Result<Caller, (Denied, String)> {
+        self.hosts.check(self.keys, headers, false).map_err(|denied| (denied, String::new()))?;
         let now_ms = self.clock.now_ms();
         let certificate = sender.map_or(Ok(None), |of| of.certificate_for(headers, now_ms));
         let certificate = certificate.map_err(|denied| (denied, String::new()))?;

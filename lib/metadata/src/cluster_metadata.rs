@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tributary_access::TenantRegistry;
 use tributary_link::pki::PeerName;
-use tributary_model::Feed;
+use tributary_model::{EdgeScope, Feed, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_runtime::DAY_MS;
@@ -159,7 +159,26 @@ impl ClusterMetadata {
     pub fn feed(&self, edge: EdgeId) -> Arc<Feed> {
         let id = edge.to_string();
         let region = || self.edges.get(&id).map_or("", |edge| &edge.region);
-        self.feeds.get(&id).cloned().unwrap_or_else(|| Feed::unreported(region()).into())
+        let feed =
+            self.feeds.get(&id).cloned().unwrap_or_else(|| Feed::unreported(region()).into());
+        self.scope_of(edge).map(|scope| feed.within(scope).into()).unwrap_or(feed)
+    }
+
+    /// The cores register each id before its first message. So an unknown one was forgotten, perhaps
+    /// with requests under way, and has no tenants.
+    pub fn scope_of(&self, edge: EdgeId) -> Option<&EdgeScope> {
+        static NO_TENANTS: EdgeScope =
+            EdgeScope { tenants: Some(BTreeSet::new()), labels: BTreeMap::new(), max_rate: 0 };
+        let has_scopes = || self.registrations.nodes.values().any(|node| node.scope.is_some());
+        match self.edges.get(&edge.to_string()) {
+            Some(member) => self.registrations.scope_of(&member.name),
+            None => has_scopes().then_some(&NO_TENANTS),
+        }
+    }
+
+    /// Whether the cores accept data of a tenant from an edge.
+    pub fn may_feed(&self, edge: &EdgeMember, tenant: &Tenant) -> bool {
+        self.registrations.tenants_of(&edge.name).is_none_or(|tenants| tenants.contains(tenant))
     }
 
     /// The name and the region of an edge, or its id if it is unknown.

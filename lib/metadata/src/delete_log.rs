@@ -25,6 +25,10 @@ impl DeleteLog {
         self.first + self.requests.len() as u64
     }
 
+    pub fn kept(&self) -> &[Bytes] {
+        &self.requests
+    }
+
     /// The deletes from a number on. `None` if some of them are no longer kept. A number beyond the
     /// log is from a core that is further on.
     pub fn since(&self, number: u64) -> Option<&[Bytes]> {

@@ -49,7 +49,7 @@ stored_struct!(AuditSection { records });
 stored_struct!(AuditRecord { id, time_ms, actor, event, error });
 stored_struct!(Actor { name, address, section });
 stored_struct!(AuditEvent { action, tenant, details });
-stored_struct!(DataLoss { id, from_ms, to_ms, shards, causes, edges, is_acknowledged });
+stored_struct!(DataLoss { id, from_ms, to_ms, shards, causes, edges, is_acknowledged, tenants });
 stored_struct!(Membership {
     cluster,
     version,
@@ -73,8 +73,8 @@ stored_struct!(SkippedEntry { shard, index, hash });
 stored_struct!(Placement { timeline, entries, voters, learners });
 stored_struct!(EdgeMember { name, region, levels, signed_off_ms });
 stored_struct!(Registrations { tokens, nodes, ended });
-stored_struct!(Token { is_for_cores, name, location, hosts, uses_left, expires_ms });
-stored_struct!(Registration { key, location, hosts, ca });
+stored_struct!(Token { is_for_cores, name, location, hosts, uses_left, expires_ms, scope });
+stored_struct!(Registration { key, location, hosts, ca, scope });
 stored_struct!(Rollout { latest, nodes });
 stored_struct!(Installation { release, is_automatic, lock, failures });
 stored_struct!(UpgradeLock { release, until_ms });
@@ -112,6 +112,7 @@ stored_enum!(MetadataCommand in metadata_command {
     JoinEdge { id, member },
     PutFeed { id, feed },
     LogDelete { request },
+    SetScope { edge, scope },
     RemoveEdges { ids },
     ExpireEdges { now_ms },
     PutCore { id, member },
@@ -183,6 +184,7 @@ stored_field!(
         LossCause::DamagedJournal => messages::LossCause::DamagedJournal,
         LossCause::SkippedEntry => messages::LossCause::SkippedEntry,
         LossCause::LostMajority => messages::LossCause::LostMajority,
+        LossCause::OutsideScope => messages::LossCause::OutsideScope,
     } as i32,
     |number| Some(match messages::LossCause::try_from(number).ok()? {
         messages::LossCause::IncompleteBackup => LossCause::IncompleteBackup,
@@ -191,5 +193,6 @@ stored_field!(
         messages::LossCause::DamagedJournal => LossCause::DamagedJournal,
         messages::LossCause::SkippedEntry => LossCause::SkippedEntry,
         messages::LossCause::LostMajority => LossCause::LostMajority,
+        messages::LossCause::OutsideScope => LossCause::OutsideScope,
     })
 );

@@ -95,6 +95,7 @@ fn additions() -> Vec<MetadataCommand> {
         hosts: vec!["host".into()],
         uses_left: 3,
         expires_ms: 9,
+        scope: None,
     };
     let join = |token, key: &str, is_core| {
         Join(Applicant {
@@ -232,7 +233,22 @@ fn removals() -> Vec<MetadataCommand> {
         FinishRebuilds { timelines: [(1, Timeline(1))].into() },
         PutFeed { id: "0a".into(), feed: feed().into() },
         LogDelete { request: "request".into() },
+        SetScope { edge: PeerName::Edge("eu".into()), scope: scope() },
+        CreateToken {
+            fingerprint,
+            token: Token { scope: Some(scope()), ..Token::default() },
+            now_ms: 1,
+        },
+        RecordLoss(DataLoss {
+            tenants: scope().tenants,
+            ..DataLoss::new(LossCause::OutsideScope, 60_000, 70_000, [1])
+        }),
     ]
+}
+
+fn scope() -> tributary_model::EdgeScope {
+    let labels = [("region".into(), "eu".into())].into();
+    tributary_model::EdgeScope { tenants: Some([Tenant::default()].into()), labels, max_rate: 9 }
 }
 
 fn feed() -> Feed {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use tributary_model::rfc3339;
+use tributary_model::{Tenant, rfc3339};
 
 use crate::rejection::Rejection;
 
@@ -31,6 +31,8 @@ pub struct DataLoss {
     /// The names of the first edges that have reported it.
     pub edges: BTreeSet<String>,
     pub is_acknowledged: bool,
+    /// The tenants whose queries warn of it. `None` stands for all.
+    pub tenants: Option<BTreeSet<Tenant>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +43,7 @@ pub enum LossCause {
     DamagedJournal,
     SkippedEntry,
     LostMajority,
+    OutsideScope,
 }
 
 impl Losses {
@@ -60,25 +63,31 @@ impl Losses {
             known.from_ms <= loss.from_ms
                 && loss.to_ms <= known.to_ms
                 && loss.shards.is_subset(&known.shards)
+                && (known.tenants == loss.tenants
+                    || (known.tenants.is_none() && may_be_consequence))
                 && ((known.is_acknowledged && may_be_consequence)
                     || loss.causes.is_subset(&known.causes))
         })
     }
 
-    /// Adds a loss, or widens an unacknowledged one whose period overlaps.
+    /// Adds a loss, or widens an unacknowledged one of the same tenants whose period overlaps. The
+    /// tenants of one scope have only one, so an edge cannot fill the list.
     pub fn record(&mut self, loss: DataLoss) {
         if self.has(&loss) {
             return;
         }
-        let is_full = self.unacknowledged().count() == MAX_LOSSES;
+        let general = self.unacknowledged().filter(|known| known.tenants.is_none());
+        let is_full = general.count() == MAX_LOSSES || loss.tenants.is_some();
         let is_same_event = |known: &DataLoss| {
-            !known.is_acknowledged && (is_full || known.overlaps(loss.from_ms, loss.to_ms))
+            !known.is_acknowledged
+                && known.tenants == loss.tenants
+                && (is_full || known.overlaps(loss.from_ms, loss.to_ms))
         };
         if let Some(position) = self.0.iter().rposition(is_same_event) {
             return self.0[position].widen(loss);
         }
         let id = self.0.last().map_or(1, |last| last.id + 1);
-        if self.0.len() == MAX_LOSSES
+        if self.0.len() >= MAX_LOSSES
             && let Some(oldest) = self.0.iter().position(|known| known.is_acknowledged)
         {
             self.0.remove(oldest);
@@ -109,6 +118,7 @@ impl DataLoss {
             causes: [cause].into(),
             edges: BTreeSet::new(),
             is_acknowledged: false,
+            tenants: None,
         }
     }
 
@@ -125,6 +135,10 @@ impl DataLoss {
 
     pub fn overlaps(&self, from_ms: i64, to_ms: i64) -> bool {
         self.from_ms <= to_ms && from_ms <= self.to_ms
+    }
+
+    pub fn concerns(&self, tenant: &Tenant) -> bool {
+        self.tenants.as_ref().is_none_or(|tenants| tenants.contains(tenant))
     }
 
     /// The period in words, to follow "data that arrived".
@@ -156,6 +170,7 @@ impl fmt::Display for LossCause {
             LossCause::DamagedJournal => "the journal of an edge was damaged",
             LossCause::SkippedEntry => "an operator has skipped a log entry",
             LossCause::LostMajority => "most cores were lost without a backup",
+            LossCause::OutsideScope => "the cores have dropped rows outside the scope of an edge",
         })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tributary_access::{Fingerprint, RegistryChange};
 use tributary_link::pki::PeerName;
-use tributary_model::Feed;
+use tributary_model::{EdgeScope, Feed};
 use tributary_proto::link::CoreMember;
 use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
@@ -48,6 +48,11 @@ pub enum MetadataCommand {
     /// Adds an entry to the `DeleteLog`. It needs the format level `Levels::LOCAL_COPIES`.
     LogDelete {
         request: Bytes,
+    },
+    /// Replaces the scope of an edge. It needs the format level `Levels::SCOPES`.
+    SetScope {
+        edge: PeerName,
+        scope: EdgeScope,
     },
     RemoveEdges {
         ids: Vec<String>,
@@ -171,6 +176,7 @@ impl ClusterMetadata {
                 Arc::make_mut(&mut log).add(request);
                 self.deletes = Some(log);
             }
+            MetadataCommand::SetScope { edge, scope } => self.set_scope(edge, scope)?,
             MetadataCommand::ExpireEdges { now_ms } => self.expire_edges(now_ms),
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,
@@ -212,9 +218,7 @@ impl ClusterMetadata {
                 Arc::make_mut(&mut self.sign_outs).add(user, now_ms);
             }
             MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
-            MetadataCommand::ChangeRegistry(change) => {
-                Arc::make_mut(&mut self.tenant_registry).apply(change)?;
-            }
+            MetadataCommand::ChangeRegistry(change) => self.change_registry(change)?,
             MetadataCommand::CreateToken { fingerprint, token, now_ms } => {
                 Arc::make_mut(&mut self.registrations).add_token(fingerprint, token, now_ms);
             }
@@ -226,7 +230,7 @@ impl ClusterMetadata {
             MetadataCommand::PutRuleFiles { files } => self.put_rule_files(files)?,
             MetadataCommand::SkipEntry(entry) => _ = self.membership.skipped_entries.insert(entry),
             MetadataCommand::ChangeRollout(change) => {
-                Arc::make_mut(&mut self.rollout).apply(change)?;
+                Arc::make_mut(&mut self.rollout).apply(change, &self.registrations)?;
             }
             MetadataCommand::BeginRebuild { shard, timeline, core, accepts_loss } => {
                 self.begin_rebuild(shard, timeline, Rebuild { core, until_ms: None, accepts_loss });
@@ -266,6 +270,28 @@ impl ClusterMetadata {
         self.edges.retain(|_, known| known.name != member.name || known.signed_off_ms.is_none());
         self.edges.insert(id, member);
         Ok(())
+    }
+
+    fn set_scope(&mut self, edge: PeerName, scope: EdgeScope) -> Result<(), Rejection> {
+        let node = Arc::make_mut(&mut self.registrations).nodes.get_mut(&edge);
+        let node = node.ok_or(Rejection::UnknownEdge(edge.clone()))?;
+        node.location = scope.labels.get(EdgeScope::REGION).cloned().unwrap_or_default();
+        if node.scope.replace(scope) != node.scope {
+            // The edge gets its scope with the tenant registry.
+            Arc::make_mut(&mut self.tenant_registry).version += 1;
+        }
+        Ok(())
+    }
+
+    fn change_registry(&mut self, change: RegistryChange) -> Result<(), Rejection> {
+        if let RegistryChange::DeleteTenant { name } = &change {
+            let before = self.registrations.clone();
+            Arc::make_mut(&mut self.registrations).remove_tenant(name);
+            Arc::make_mut(&mut self.tenant_registry).version +=
+                u64::from(self.registrations != before);
+            self.feeds.values_mut().for_each(|feed| Arc::make_mut(feed).remove(name));
+        }
+        Ok(Arc::make_mut(&mut self.tenant_registry).apply(change)?)
     }
 
     fn drain_core(&mut self, id: u64, force: bool) -> Result<(), Rejection> {

@@ -42,7 +42,7 @@ fn edges_learn_the_retention_of_each_tenant_with_the_tenant_registry() {
     let mut spec = Box::<TenantSpec>::default();
     spec.retention.samples_ms = Some(Duration::days(2).as_ms());
     state.apply(ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec })).unwrap();
-    let before = state.tenant_registry.for_edges();
+    let before = state.tenant_registry.for_edge(None);
     assert_eq!(before.sample_retention(&Tenant::default()), Duration::days(400).get());
 
     let from = Settings::default();
@@ -51,7 +51,7 @@ fn edges_learn_the_retention_of_each_tenant_with_the_tenant_registry() {
     for _ in 0..2 {
         state.apply(ChangeSettings { from, to }).unwrap();
     }
-    let after = state.tenant_registry.for_edges();
+    let after = state.tenant_registry.for_edge(None);
     assert_eq!(after.version, before.version + 1);
     assert_eq!(after.sample_retention(&Tenant::default()), Duration::days(7).get());
     assert_eq!(after.delta_retention(&shop), Duration::days(400).get());

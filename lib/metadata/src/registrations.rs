@@ -3,10 +3,11 @@
 //! A node is known by the hash of its public key, in hexadecimal digits. Of a token, only the hash
 //! is stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_access::Fingerprint;
 use tributary_link::pki::PeerName;
+use tributary_model::{EdgeScope, Tenant};
 use tributary_runtime::DAY_MS;
 
 /// How long the public key of a removed edge is remembered. No certificate for the link lives as
@@ -36,6 +37,8 @@ pub struct Token {
     pub hosts: Vec<String>,
     pub uses_left: u32,
     pub expires_ms: i64,
+    /// The scope of the edges, without their region. Tokens of format level 1 have none.
+    pub scope: Option<EdgeScope>,
 }
 
 impl Token {
@@ -59,6 +62,8 @@ pub struct Registration {
     pub hosts: Vec<String>,
     /// The CA that the node has confirmed since the last rotation began.
     pub ca: Option<Fingerprint>,
+    /// An edge without a scope may send anything, as at format level 1.
+    pub scope: Option<EdgeScope>,
 }
 
 /// The details that a joining node provides about itself.
@@ -106,6 +111,15 @@ impl Registrations {
         self.nodes.iter().find(|(_, node)| node.key == key)
     }
 
+    pub fn scope_of(&self, node: &PeerName) -> Option<&EdgeScope> {
+        self.nodes.get(node)?.scope.as_ref()
+    }
+
+    /// The tenants of an edge, unless it has all.
+    pub fn tenants_of(&self, node: &PeerName) -> Option<&BTreeSet<Tenant>> {
+        self.scope_of(node)?.tenants.as_ref()
+    }
+
     /// Returns the name that an applicant would get, and its token.
     pub fn admit(&self, applicant: &Applicant) -> Result<(PeerName, &Token), JoinRejection> {
         let Applicant { key, is_core, wanted_name, now_ms, .. } = applicant;
@@ -143,14 +157,28 @@ impl Registrations {
         } else {
             (&token.location, &token.hosts)
         };
+        let mut scope = token.scope.clone();
+        if let Some(scope) = scope.as_mut().filter(|_| !location.is_empty()) {
+            scope.labels.insert(EdgeScope::REGION.into(), location.clone());
+        }
         let node = Registration {
             key: applicant.key.clone(),
             location: location.clone(),
             hosts: hosts.clone(),
             ca: None,
+            scope,
         };
         self.tokens.entry(applicant.token).and_modify(|token| token.uses_left -= 1);
         Ok((name, node))
+    }
+
+    /// Removes a tenant from all scopes, so that a new one with its name is in none.
+    pub(crate) fn remove_tenant(&mut self, tenant: &Tenant) {
+        let of_nodes = self.nodes.values_mut().map(|node| &mut node.scope);
+        let scopes = of_nodes.chain(self.tokens.values_mut().map(|token| &mut token.scope));
+        for tenants in scopes.flatten().filter_map(|scope| scope.tenants.as_mut()) {
+            tenants.remove(tenant);
+        }
     }
 
     pub(crate) fn end_edge(&mut self, key: String, now_ms: i64) {

@@ -34,6 +34,8 @@ pub enum Rejection {
     #[error("these cores cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good", cores.join(", "))]
     NotUpgraded { level: u32, cores: Vec<String> },
 
+    #[error("{0} is not registered: see 'tributary ctl edge list'")]
+    UnknownEdge(PeerName),
     #[error("there is no core {0:?}: see 'tributary ctl core list'")]
     UnknownCore(String),
     #[error("{0} can only join with its own name and public key")]

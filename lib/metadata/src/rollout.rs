@@ -7,11 +7,14 @@
 //! ```
 //!
 //! One core and one edge can hold an upgrade lock at a time, and edges upgrade after the cores.
-//! Nothing that an edge says holds up a core.
+//! Nothing that an edge says holds up a core. An edge with only some tenants holds up only the
+//! edges with the same ones.
 
 use std::collections::BTreeMap;
 
 use tributary_link::pki::PeerName;
+
+use crate::registrations::Registrations;
 
 /// How long the upgrade lock lasts if its node never reports.
 const LOCK_TIMEOUT_MS: i64 = 15 * 60_000;
@@ -80,8 +83,14 @@ impl Rollout {
         node: &PeerName,
         release: &str,
         now_ms: i64,
+        registrations: &Registrations,
     ) -> Result<(), LockRejection> {
-        let relevant = || self.nodes.iter().filter(|(other, _)| other.is_core() || !node.is_core());
+        let can_hold_up = |other: &PeerName| {
+            let tenants = registrations.tenants_of(other);
+            let has_its_tenants = tenants.is_none() || tenants == registrations.tenants_of(node);
+            other.is_core() || (!node.is_core() && has_its_tenants)
+        };
+        let relevant = || self.nodes.iter().filter(|(other, _)| can_hold_up(other));
         let has_archive = |known: &Installation| archive_of(&known.release) == archive_of(release);
         // An edge cannot get an archive that the cores have not got, but it can keep an old one.
         let follows_cores = !node.is_core() && !self.nodes.get(node).is_some_and(has_archive);
@@ -111,10 +120,14 @@ impl Rollout {
         Ok(())
     }
 
-    pub(crate) fn apply(&mut self, change: RolloutChange) -> Result<(), LockRejection> {
+    pub(crate) fn apply(
+        &mut self,
+        change: RolloutChange,
+        registrations: &Registrations,
+    ) -> Result<(), LockRejection> {
         match change {
             RolloutChange::AcquireLock { node, release, now_ms } => {
-                self.check_lock(&node, &release, now_ms)?;
+                self.check_lock(&node, &release, now_ms, registrations)?;
                 if node.is_core() {
                     self.latest.clone_from(&release);
                 }
@@ -159,8 +172,12 @@ mod tests {
     use super::*;
 
     impl Rollout {
+        fn change(&mut self, change: RolloutChange) -> Result<(), LockRejection> {
+            self.apply(change, &Registrations::default())
+        }
+
         fn take(&mut self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRejection> {
-            self.apply(RolloutChange::AcquireLock {
+            self.change(RolloutChange::AcquireLock {
                 node: name(node),
                 release: release.into(),
                 now_ms,
@@ -168,7 +185,7 @@ mod tests {
         }
 
         fn install(&mut self, node: &str, release: &str) {
-            self.apply(RolloutChange::Installed {
+            self.change(RolloutChange::Installed {
                 node: name(node),
                 release: release.into(),
                 is_automatic: true,
@@ -177,7 +194,7 @@ mod tests {
         }
 
         fn fail(&mut self, node: &str, release: &str) {
-            self.apply(RolloutChange::Failed {
+            self.change(RolloutChange::Failed {
                 node: name(node),
                 release: release.into(),
                 reason: "it ends".into(),
@@ -229,11 +246,13 @@ mod tests {
         }
         assert!(matches!(rollout.take("edge/a", "bad+edge", 0), Err(HasFailed { .. })));
         rollout.fail("core/2", "old");
-        rollout.check_lock(&name("core/2"), "old", 0).expect("the core runs this release");
+        rollout
+            .check_lock(&name("core/2"), "old", 0, &Registrations::default())
+            .expect("the core runs this release");
         assert_eq!(rollout.latest, "bad");
         rollout.install("core/1", "old");
         assert_eq!(rollout.latest, "old");
-        rollout.apply(RolloutChange::ForgetFailures).unwrap();
+        rollout.change(RolloutChange::ForgetFailures).unwrap();
         rollout.take("core/2", "bad", 0).unwrap();
     }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::edge_scope::EdgeScope;
 use crate::tenant::Tenant;
 
 /// The most labels that are listed for one kind of series.
@@ -24,6 +25,8 @@ pub struct Feed {
     tenants: BTreeMap<Tenant, TenantFeed>,
     /// What the edge may send for any tenant.
     others: TenantFeed,
+    /// Whether the cores drop what the edge sends for a tenant that is not listed. It is not encoded.
+    is_confined: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +108,38 @@ impl Feed {
         }
     }
 
+    pub fn remove(&mut self, tenant: &Tenant) {
+        self.tenants.remove(tenant);
+    }
+
+    /// The part of the feed that the cores would accept. An edge can report any feed.
+    #[must_use]
+    pub fn within(&self, scope: &EdgeScope) -> Feed {
+        let mut feed = self.clone();
+        if let Some(tenants) = &scope.tenants {
+            feed.is_confined = true;
+            feed.tenants.retain(|tenant, _| tenants.contains(tenant));
+            let others = std::mem::take(&mut feed.others);
+            for tenant in tenants {
+                feed.tenants.entry(tenant.clone()).or_default().merge(&others);
+            }
+        }
+        let tenants = feed.tenants.values_mut().chain([&mut feed.others]);
+        for series in tenants.flat_map(|series| series.0.iter_mut().flatten()) {
+            for (name, value) in &scope.labels {
+                if !series.get(name).is_some_and(|values| values.iter().eq([value])) {
+                    Arc::make_mut(series).0.insert(name.clone(), [value.clone()].into());
+                }
+            }
+        }
+        feed
+    }
+
+    /// Whether the edge may begin to send series for a tenant at any time.
+    pub fn may_include(&self, tenant: &Tenant) -> bool {
+        !self.is_confined || self.tenants.contains_key(tenant)
+    }
+
     /// The series of one kind that the edge may send for a tenant.
     pub fn series(
         &self,
@@ -117,7 +152,11 @@ impl Feed {
 
     /// Whether the edge may send any series for a tenant.
     pub fn includes(&self, tenant: &Tenant) -> bool {
-        self.tenants.contains_key(tenant) || self.others != TenantFeed::default()
+        self.tenants
+            .get(tenant)
+            .into_iter()
+            .chain([&self.others])
+            .any(|series| *series != TenantFeed::default())
     }
 
     /// The tenants that the feed names.
@@ -150,7 +189,7 @@ impl Feed {
             tenants.insert(tenant, TenantFeed::decode(&mut r)?);
         }
         r.finish()?;
-        Ok(Feed { max_lag_ms: Some(max_lag_ms), tenants, others })
+        Ok(Feed { max_lag_ms: Some(max_lag_ms), tenants, others, is_confined: false })
     }
 }
 

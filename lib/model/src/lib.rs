@@ -13,11 +13,13 @@
 //! - A [`SampleValue`] of a stored series is a float, a [`NativeHistogram`] or a
 //!   [`SampleExemplar`].
 //! - A [`Feed`] summarises the series that an edge has sent lately.
+//! - An [`EdgeScope`] says which rows the cores accept from an edge.
 //! - [`Limit`] is the table of limits on what clients send.
 
 mod batches;
 pub mod codec;
 mod compensated_sum;
+mod edge_scope;
 mod encoding;
 mod feed;
 mod ha_labels;
@@ -35,12 +37,13 @@ mod tenant;
 mod text;
 
 pub use batches::batch_decoder::BatchDecoder;
-pub use batches::batch_writer::{BATCH_TARGET_BYTES, BatchWriter};
+pub use batches::batch_writer::{BATCH_TARGET_BYTES, BatchWriter, filter_batch};
 pub use batches::delta_set::{DeltaSet, GroupContent, LayoutContent, SeriesContent, TenantContent};
 pub use batches::references::REFERENCE_BYTES;
 pub use batches::request_samples::{RequestSamples, RequestSamplesBuilder, SampleRow};
-pub use batches::section::{Deltas, Section, is_mostly_references, sections};
+pub use batches::section::{Deltas, Section, is_filtered, is_mostly_references, sections};
 pub use compensated_sum::compensated_add;
+pub use edge_scope::{EdgeScope, RowCheck, is_external_label};
 pub use encoding::Encoding;
 pub use feed::{Feed, LabelValues, SeriesKind};
 pub use ha_labels::HaLabels;
@@ -74,5 +77,5 @@ pub use spans::threshold::{Threshold, TraceState};
 pub use spans::window::{WindowEnd, day_of};
 pub use tenant::{InvalidTenant, Tenant};
 pub use text::duration::{Duration, InvalidDuration};
-pub use text::escape::{escape_help, escape_value};
+pub use text::escape::{escape_controls, escape_help, escape_value};
 pub use text::rfc3339;

@@ -13,6 +13,21 @@ use crate::matcher::Matcher;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DeleteId(pub u128);
 
+impl DeleteId {
+    /// The highest 64 bits of the id of a delete that erases. Other ids are random, or hashes.
+    const ERASES: u128 = (u64::MAX as u128) << 64;
+
+    /// The id of a delete that also takes its spans out of the counters. Its range must begin
+    /// before all data. Release 0.1.0 would apply it as any other delete, so it needs format level 2.
+    pub fn erasing(random: u64) -> Self {
+        DeleteId(Self::ERASES | u128::from(random))
+    }
+
+    pub fn erases(self) -> bool {
+        self.0 & Self::ERASES == Self::ERASES
+    }
+}
+
 /// A range of event time: `from_ms` is excluded and `to_ms` included, as windows are named by their
 /// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

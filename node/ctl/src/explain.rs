@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::Value;
 use tonic::Request;
 use tributary_admin_proto::ExplainRequest;
-use tributary_model::rfc3339;
+use tributary_model::{escape_controls, rfc3339};
 
 use crate::client::{Output, print_json};
 use crate::rules::{TenantArgs, time_ms};
@@ -57,7 +57,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let named = incidents.iter().find(|incident| incident["id"] == service);
     let service = named.and_then(|incident| incident["service"].as_str()).unwrap_or(service);
     let time = |time_ms: &Value| time_ms.as_i64().map(rfc3339::format);
-    let text = |of: &Value| of["text"].as_str().unwrap_or_default().to_owned();
+    let text = |of: &Value| escape_controls(of["text"].as_str().unwrap_or_default());
     if let Some(offset) = offset
         && answer["offset"].is_null()
     {

@@ -12,6 +12,7 @@ use tributary_admin_proto::{
 };
 use tributary_client::{check_key, read_secret};
 use tributary_identity::{IdentityRecord, OPERATOR_KEY_FILE};
+use tributary_link::pki::NodeKey;
 use tributary_model::Duration;
 
 use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes, write_secret};
@@ -156,9 +157,14 @@ async fn recover(admin: AdminArgs) -> Result<()> {
     let key = new_key();
     let file = admin.data.join(OPERATOR_KEY_FILE);
     let sha256 = Fingerprint::of(&key).to_string();
-    let proof = Some(IdentityRecord::read(&admin.data)?.0.prove("RecoverKey", &sha256)?);
+    let (node_key, credentials) = IdentityRecord::read(&admin.data)?;
+    let proof = Some(node_key.prove("RecoverKey", &sha256)?);
+    // An edge has no key of the CA, and the core says so.
+    let ca_proof =
+        NodeKey::from_pem(&credentials.ca_key).and_then(|key| key.prove("RecoverKey", &sha256));
+    let request = RecoverKeyRequest { proof, sha256, ca_proof: ca_proof.ok() };
     let mut core = RegistrationClient::new(admin.connect().await?);
-    let changed = admin.answer(core.recover_key(RecoverKeyRequest { proof, sha256 })).await?;
+    let changed = admin.answer(core.recover_key(request)).await?;
     write_secret(&file, &key)?;
     match admin.output {
         Output::Json => print_json(&json!({ "file": file, "behind": changed.behind })),

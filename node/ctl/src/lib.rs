@@ -1,5 +1,8 @@
 //! `tributary ctl`: the operator's commands. They print tables for people, and JSON for programs.
 
+#[macro_use]
+mod output;
+
 mod audit;
 mod backup;
 mod cardinality;

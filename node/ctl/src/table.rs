@@ -1,6 +1,6 @@
 //! Text for people: tables, ages and sizes.
 
-use tributary_model::Duration;
+use tributary_model::{Duration, escape_controls};
 use tributary_runtime::{Clock, SystemClock};
 
 pub(crate) fn age(at_ms: Option<i64>) -> String {
@@ -41,12 +41,13 @@ pub(crate) fn size(bytes: u64) -> String {
 
 /// A name that a client has chosen, without the characters that would control the terminal.
 pub(crate) fn printable(name: &str) -> String {
-    let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
-    if name.is_empty() { "(no name)".into() } else { name.chars().map(escaped).collect() }
+    if name.is_empty() { "(no name)".into() } else { escape_controls(name) }
 }
 
 /// Aligns columns to the left.
 pub(crate) fn table<const N: usize>(rows: Vec<[String; N]>) -> String {
+    let rows =
+        Vec::from_iter(rows.iter().map(|row| row.each_ref().map(|cell| escape_controls(cell))));
     let mut widths = [0; N];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {

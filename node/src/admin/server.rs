@@ -62,6 +62,13 @@ impl Admin for AdminService {
         )
     }
 
+    async fn set_edge_scope(
+        &self,
+        request: Request<SetEdgeScopeRequest>,
+    ) -> Answer<RegistryChanged> {
+        answer(self.core.control.edges.set_scope(request.into_inner()).await)
+    }
+
     async fn drain_core(&self, request: Request<DrainCoreRequest>) -> Answer<LeavingCore> {
         let DrainCoreRequest { core, force } = request.into_inner();
         let node = self.core.control.cores.drain(&core, force).await.map_err(status)?;

@@ -108,7 +108,7 @@ impl CoreProcess {
         let core = self.core.handle().clone();
         let declarer = Declarer { installation: installation.clone(), core, health };
         process.input_stage().spawn_endless("the declarations", declarer.run());
-        Ok(Some(PodJoins::new(installation, config.edge_hosts)))
+        Ok(Some(PodJoins::new(installation, config.edge_scope(), config.edge_hosts)))
     }
 
     fn serve_admin(

@@ -20,6 +20,7 @@ use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_control::Control;
 use tributary_identity::{JoinToken, NodeIdentity};
 use tributary_link::pki::{PeerName, TrustedCas, fingerprint_of};
+use tributary_model::EdgeScope;
 use tributary_raft::Cluster;
 use tributary_runtime::Budget;
 
@@ -122,13 +123,18 @@ pub(crate) async fn keep_ca_published(
 /// Lets pods join at a core.
 pub(crate) struct PodJoins {
     installation: Installation,
+    edge_scope: Option<EdgeScope>,
     edge_hosts: Vec<String>,
     reviews: Budget,
 }
 
 impl PodJoins {
-    pub(crate) fn new(installation: Installation, edge_hosts: Vec<String>) -> Self {
-        PodJoins { installation, edge_hosts, reviews: Budget::new(MAX_REVIEWS) }
+    pub(crate) fn new(
+        installation: Installation,
+        edge_scope: Option<EdgeScope>,
+        edge_hosts: Vec<String>,
+    ) -> Self {
+        PodJoins { installation, edge_scope, edge_hosts, reviews: Budget::new(MAX_REVIEWS) }
     }
 
     /// Lets a pod of the installation join, or a node that has a join token.
@@ -159,6 +165,11 @@ impl PodJoins {
         } else {
             (PeerName::Edge(pod.name), String::new(), self.edge_hosts.clone())
         };
-        control.registrations.join_vouched(request, name, location, hosts).await.map_err(status)
+        let scope = self.edge_scope.clone().filter(|_| !pod.is_core);
+        control
+            .registrations
+            .join_vouched(request, name, location, hosts, scope)
+            .await
+            .map_err(status)
     }
 }

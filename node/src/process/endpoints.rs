@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Result;
+use tributary_access::AllowedHosts;
 use tributary_config::{Listen, ListenAddress, RequireApiKeys};
 use tributary_http::Guard;
 use tributary_identity::{NodeIdentity, is_on_loopback};
@@ -57,6 +58,7 @@ impl Endpoints {
         let guard = Guard {
             access: Arc::default(),
             keys: protection.keys,
+            hosts: AllowedHosts(listen.allowed_hosts.clone().into()),
             clock,
             denied: Arc::default(),
             users: None,

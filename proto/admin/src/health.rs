@@ -55,7 +55,10 @@ impl StatusResponse {
         }
         health.accepts_writes = health.level < HealthLevel::Unhealthy;
         for loss in self.losses.iter().filter(|loss| !loss.is_acknowledged) {
-            health.add(HealthLevel::Unhealthy, loss.sentence());
+            // An edge with only some tenants must not be able to make the cluster unhealthy.
+            let is_general = loss.tenants.is_none();
+            let level = if is_general { HealthLevel::Unhealthy } else { HealthLevel::Degraded };
+            health.add(level, loss.sentence());
         }
         health.check_divergence(self);
         health
@@ -107,8 +110,11 @@ impl ShardStatus {
 
 impl LossStatus {
     pub fn sentence(&self) -> String {
+        let names = self.tenants.as_ref().map(|tenants| tenants.names.join(", "));
+        let owners = names.filter(|names| !names.is_empty()).map(|names| format!(" of {names}"));
+        let owners = owners.unwrap_or_default();
         format!(
-            "Loss {}: data that arrived {} may be missing, since {}.",
+            "Loss {}: data{owners} that arrived {} may be missing, since {}.",
             self.id,
             self.period,
             self.causes.join(", and ")

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use tributary_proto::node::EdgeScope;
 use ts_rs::TS;
 
 use crate::{
@@ -129,6 +130,17 @@ pub struct EdgeSummary<'a> {
     clock_offset_ms: Option<i64>,
     /// It is null for an edge of release 0.1.0, and for the edge of a core.
     link: Option<EdgeLinkSummary>,
+    /// It is null for an edge that has joined before format level 2, and has not got one since.
+    scope: Option<ScopeSummary<'a>>,
+}
+
+#[derive(Serialize, TS)]
+pub struct ScopeSummary<'a> {
+    /// It is null for all tenants.
+    tenants: Option<&'a [String]>,
+    labels: &'a BTreeMap<String, String>,
+    /// In bytes per second.
+    max_rate: u64,
 }
 
 #[derive(Serialize, TS)]
@@ -273,5 +285,11 @@ pub fn edge_to_json(edge: &EdgeStatus) -> EdgeSummary<'_> {
             has_backlog: link.has_backlog,
             catch_up_s: link.catch_up_s,
         }),
+        scope: edge.scope.as_ref().map(scope_to_json),
     }
+}
+
+pub fn scope_to_json(EdgeScope { tenants, labels, max_rate }: &EdgeScope) -> ScopeSummary<'_> {
+    let tenants = tenants.as_ref().map(|tenants| &tenants.names[..]);
+    ScopeSummary { tenants, labels, max_rate: *max_rate }
 }

@@ -29,6 +29,8 @@ impl Levels {
     pub const FEEDS: u32 = 2;
     /// From this level on, the cores log deletes, and give them and rules to local copies.
     pub const LOCAL_COPIES: u32 = 2;
+    /// From this level on, edges have scopes, and the deletion of a tenant erases its counters.
+    pub const SCOPES: u32 = 2;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

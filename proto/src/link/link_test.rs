@@ -122,6 +122,7 @@ fn exchanges() -> Vec<Exchange> {
             [LabelSetCounts::default()],
         ),
         exchange(FetchCa::default(), ResponseKind::FetchCa, [FetchedCa::default()]),
+        exchange(CheckIds::default(), ResponseKind::CheckIds, [CheckedIds::default()]),
         exchange(
             Relay::new(7, 0, Status {}.into()),
             Relay::response,

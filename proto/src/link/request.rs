@@ -91,6 +91,7 @@ requests! {
     ShareNames(ShareNames) -> Empty = |_, answer| Some(answer);
     CountLabelSets(CountLabelSets) -> LabelSetCounts = |_, answer| Some(answer);
     FetchCa(FetchCa) -> FetchedCa = |_, answer| Some(answer);
+    CheckIds(CheckIds) -> CheckedIds = |_, answer| Some(answer);
     Relay(Relay) -> ResponseKind = |_, answer| LinkResponse::decode(answer).ok()?.kind;
     AppendEntries(AppendEntries) -> append_response::Outcome = |_, answer| answer.outcome;
     RequestVote(RequestVote) -> RequestVoteResponse = |_, answer| answer.vote.is_some().then_some(answer);

@@ -1,5 +1,6 @@
 //! The cluster as the target of an edge's messages, whether the edge is in this process or not.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -7,10 +8,10 @@ use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::{error, warn};
 use tributary_metadata::{DataLoss, LossCause, MetadataCommand};
+use tributary_model::Tenant;
 use tributary_proto::link::{EdgeProducers, Levels, ListProducers, ReportLoss, ShardProgress};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
-use tributary_store::Consensus;
-use tributary_store::DeleteRequest;
+use tributary_store::{Consensus, DeleteRequest, View};
 
 use crate::cluster::handle::Cluster;
 use crate::error::ReplicationError;
@@ -36,9 +37,12 @@ impl Shards for Cluster {
             return Err(ProposeError::Unavailable { shard, reason });
         }
         let is_gap = matches!(message, ProducerMessage::Gap { .. });
+        let edge = message.producer().edge;
         let ack = self.propose_with_plausible_watermark(shard, message).await?;
         let activity = &self.groups.of(shard).activity;
         match ack {
+            // An edge with only some tenants must not be able to make the cluster unhealthy.
+            Ack::OutOfSequence(_) if self.tenants_of(edge).is_some() => {}
             Ack::OutOfSequence(_) => activity.record_refusal(),
             Ack::Applied if is_gap => activity.last_refusal.clear(),
             _ => {}
@@ -101,7 +105,9 @@ impl Cluster {
         // A copy applies the delete later, and must keep what has arrived after the open window.
         let mut request = request.clone();
         let latest_ms = self.now_ms() + OPEN_WINDOW_MS;
-        request.range.to_ms = request.range.to_ms.min(latest_ms).max(request.range.from_ms);
+        if !request.id.erases() {
+            request.range.to_ms = request.range.to_ms.min(latest_ms).max(request.range.from_ms);
+        }
         let request = request.encode().into();
         Box::pin(self.change_without_record(MetadataCommand::LogDelete { request })).await
     }
@@ -134,16 +140,24 @@ impl Cluster {
         self.groups.has_disk_space(shard)
     }
 
-    /// Reads the local replica, once it has all that was acknowledged before this call.
+    /// Returns the local replica, once it has all that was acknowledged before this call.
+    pub async fn latest_view(&self, shard: ShardId) -> Result<View, ReplicationError> {
+        let is_caught_up = self.groups.caught_up(shard).await == Ok(true);
+        self.store.view(shard).filter(|_| is_caught_up).ok_or(ReplicationError::Lagging)
+    }
+
+    /// The tenants of an edge, unless it has all.
+    fn tenants_of(&self, edge: EdgeId) -> Option<BTreeSet<Tenant>> {
+        self.metadata().scope_of(edge)?.tenants.clone()
+    }
+
     pub(super) async fn local_producers(
         &self,
         shard: ShardId,
         edge: EdgeId,
     ) -> Result<EdgeProducers, ReplicationError> {
         let timeline = self.groups.of(shard).instance()?.timeline;
-        let is_caught_up = self.groups.caught_up(shard).await == Ok(true);
-        let view = self.store.view(shard).filter(|_| is_caught_up);
-        let producers = view.ok_or(ReplicationError::Lagging)?.producers_of(edge);
+        let producers = self.latest_view(shard).await?.producers_of(edge);
         if self.groups.of(shard).instance()?.timeline != timeline {
             return Err(ReplicationError::Rebuilt(shard.into()));
         }
@@ -199,6 +213,7 @@ impl Cluster {
         let name = self.metadata().edges.get(&edge.to_string()).map(|edge| edge.name.to_string());
         warn!(edge = name, %shard, "samples are dropped, since the edge's clock is far ahead of the cluster time");
         loss.edges.extend(name);
+        loss.tenants = self.tenants_of(edge);
         while let Err(ChangeError::Unavailable(_)) = self.record_loss(loss.clone()).await
             && !self.is_stopping()
         {
@@ -225,6 +240,6 @@ impl Cluster {
             }
         };
         loss.edges.extend(metadata.edges.get(&edge.to_string()).map(|edge| edge.name.to_string()));
-        Ok(loss)
+        Ok(DataLoss { tenants: self.tenants_of(edge), ..loss })
     }
 }

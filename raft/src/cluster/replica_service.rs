@@ -57,6 +57,7 @@ impl ReplicaService {
             | RequestKind::UpdateCopy(_)
             | RequestKind::CountLabelSets(_)
             | RequestKind::FetchCa(_)
+            | RequestKind::CheckIds(_)
             | RequestKind::CloseEdges(_) => {
                 ResponseKind::Rejected(format!("{} is no request for a replica", request.name()))
             }

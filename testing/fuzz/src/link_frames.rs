@@ -3,7 +3,9 @@
 
 use tributary_link::compression::{Inflater, MAX_INFLATED_BYTES};
 use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};
-use tributary_model::{DeltaSet, Feed, decode_exemplars, sections};
+use tributary_model::{
+    DeltaSet, EdgeScope, Feed, RowCheck, Section, decode_exemplars, filter_batch, sections,
+};
 use tributary_proto::ProducerMessage;
 use tributary_proto::link::{LinkRequest, RequestKind};
 use tributary_wal::message::{
@@ -53,10 +55,44 @@ pub fn check(mut data: &[u8]) {
             // Only the first of these reads on after a reference.
             let is_valid = sections(&batch.payload, |_| Ok(())).is_ok();
             assert!(is_valid || DeltaSet::decode(&batch.payload).is_err());
+            check_filter(&batch.payload);
         }
         ProducerMessage::Exemplars { payload, .. } => drop(decode_exemplars(&payload)),
         ProducerMessage::Watermark { .. }
         | ProducerMessage::Gap { .. }
         | ProducerMessage::Close { .. } => {}
+    }
+}
+
+/// A filtered batch is valid, and has exactly the rows that the scope allows.
+fn check_filter(batch: &[u8]) {
+    let scope =
+        EdgeScope { labels: [("region".into(), "eu".into())].into(), ..EdgeScope::default() };
+    let check = RowCheck { scope: &scope, edge: "eu", is_on_loopback: true };
+    let mut kept = Vec::new();
+    let filtered = filter_batch(batch, |tenant, row| {
+        let is_kept = match *row {
+            Section::Group { definition, .. } => check.allows_group(tenant, definition),
+            Section::Series { labels: Some(labels), .. } => check.allows_series(tenant, labels),
+            _ => true,
+        };
+        kept.extend(id_with_data(row).filter(|_| is_kept));
+        is_kept
+    });
+    let Ok(filtered) = filtered else { return };
+    let mut found = Vec::new();
+    let read = sections(&filtered, |row| {
+        found.extend(id_with_data(&row));
+        Ok(())
+    });
+    read.expect("it is valid");
+    assert_eq!(found, kept);
+}
+
+fn id_with_data(row: &Section<'_>) -> Option<u128> {
+    match row {
+        Section::Group { id, deltas, .. } if !deltas.bytes().is_empty() => Some(id.0),
+        Section::Series { id, points, .. } if !points.is_empty() => Some(id.0),
+        _ => None,
     }
 }

@@ -47,7 +47,7 @@ pub(crate) async fn own_regions(
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<BTreeMap<String, i64>, SourceError> {
     let mut own = BTreeMap::new();
-    for (region, to_ms) in api.storage().edges.regions() {
+    for (region, to_ms) in api.storage().edges.regions(api.tenant()) {
         if is_wanted(&region) && is_own(api, &region).await? {
             own.insert(region, to_ms);
         }
@@ -64,7 +64,7 @@ pub(crate) async fn complete_to_ms(
     if let Some(to_ms) = regions.values().min() {
         return Ok(*to_ms);
     }
-    let edges = api.storage().source.freshness().await?.edges;
+    let edges = api.storage().source.freshness().await?.for_tenant(api.tenant()).edges;
     let is_current = |to_ms: &i64| *to_ms > api.now_ms() - MAX_HOLD_MS;
     let current = edges.iter().map(|edge| edge.watermark_ms).filter(is_current);
     Ok(current.min().unwrap_or(api.now_ms() - MAX_HOLD_MS))

@@ -3,15 +3,20 @@
 use std::collections::{BTreeMap, HashMap};
 
 use tracing::debug;
-use tributary_admin_proto::{EdgeStatus, StatusResponse};
+use tributary_access::stored::Field;
+use tributary_admin_proto::{EdgeStatus, RegistryChanged, SetEdgeScopeRequest, StatusResponse};
 use tributary_link::pki::PeerName;
 use tributary_metadata::{EdgeMember, MetadataCommand};
+use tributary_model::Tenant;
 use tributary_proto::link::CloseEdges;
 use tributary_proto::{EdgeId, ProposeError};
 use tributary_raft::Cluster;
 
+use super::service::{TOO_OLD_FOR_LABELS, can_follow};
 use crate::error::ControlError;
+use crate::registry_change::change_registry_with;
 use crate::status::ClusterStatus;
+use crate::tokens::read_scope;
 
 #[derive(Clone)]
 pub struct EdgeRegistry {
@@ -70,10 +75,32 @@ impl EdgeRegistry {
         Ok(removed)
     }
 
-    /// The time up to which each region is complete.
-    pub fn regions(&self) -> BTreeMap<String, i64> {
+    /// Replaces the scope of the edge with this name, and waits until the connected nodes know.
+    pub async fn set_scope(
+        &self,
+        request: SetEdgeScopeRequest,
+    ) -> Result<RegistryChanged, ControlError> {
+        let name = request.edge.strip_prefix("edge/").unwrap_or(&request.edge);
+        let scope = read_scope(&self.cluster, request.scope.unwrap_or_default())?;
+        let edge = PeerName::Edge(name.into());
+        let is_too_old = |known: &EdgeMember| {
+            known.name == edge && !can_follow(known.levels, &known.region, &scope)
+        };
+        if self.cluster.metadata().edges.values().any(is_too_old) {
+            return Err(ControlError::invalid(TOO_OLD_FOR_LABELS));
+        }
+        let command = MetadataCommand::SetScope { edge, scope };
+        change_registry_with(&self.cluster, &self.status, command).await
+    }
+
+    /// The time up to which each region is complete for a tenant.
+    pub fn regions(&self, tenant: &Tenant) -> BTreeMap<String, i64> {
         let mut regions = BTreeMap::new();
-        for edge in self.list_from(&StatusResponse::default()) {
+        let may_feed = |edge: &EdgeStatus| {
+            let tenants = edge.scope.as_ref().and_then(|scope| scope.tenants.as_ref());
+            tenants.is_none_or(|tenants| tenants.names.iter().any(|name| name == tenant.as_str()))
+        };
+        for edge in self.list_from(&StatusResponse::default()).into_iter().filter(may_feed) {
             if let Some(to_ms) = edge.complete_to_ms {
                 regions
                     .entry(edge.region)
@@ -106,6 +133,7 @@ impl EdgeRegistry {
                 id: id.clone(),
                 complete_to_ms: complete_to_ms(id),
                 signed_off_ms: member.signed_off_ms,
+                scope: state.registrations.scope_of(&member.name).map(Field::to_field),
                 is_connected: report.is_connected && member.is_awaited(),
                 is_lagging: report.registry_version < state.tenant_registry.version
                     && member.is_awaited(),
@@ -127,6 +155,7 @@ impl EdgeRegistry {
                 edges.push(EdgeStatus {
                     name: name.to_string(),
                     region: registration.location.clone(),
+                    scope: registration.scope.to_field(),
                     is_lagging: true,
                     ..EdgeStatus::default()
                 });
@@ -169,7 +198,7 @@ impl EdgeRegistry {
     }
 
     /// Closes the producers of edges in all shards.
-    async fn close(&self, ids: &[String]) -> Result<(), ControlError> {
+    pub(super) async fn close(&self, ids: &[String]) -> Result<(), ControlError> {
         let closed_here = self.close_here(ids).await;
         let mut done = closed_here.map_err(|error| ControlError::Unavailable(error.to_string()))?;
         let mut problem = "no core has a healthy replica".to_owned();

@@ -2,9 +2,12 @@
 //!
 //! An edge changes its core after the response `Elsewhere`. So a core gives that response only for
 //! reasons of its own, and never because one shard is unavailable.
+//!
+//! An edge may be stolen, so each request is confined to its scope (decision 0113).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,28 +17,28 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_link::PeerIdentity;
-use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
+use tributary_metadata::{ClusterMetadata, EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_model::codec::DecodeError;
-use tributary_model::{Feed, Tenant};
+use tributary_model::{EdgeScope, Feed, Tenant, is_filtered};
 use tributary_proto::link::{
     BundleResponse, CommandResponse, CopyUpdate, ElectReplicas, Empty, Hello, HelloResponse,
-    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions,
-    ShareNames, UpdateCopy, Watch, WatchResponse,
+    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, RequestKind, ResponseKind,
+    ShareDecisions, ShareNames, UpdateCopy, Watch, WatchResponse,
 };
 use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards};
 use tributary_raft::{ChangeError, Cluster, ReplicationError};
-use tributary_rules::Rules;
 use tributary_runtime::off_runtime_if_large;
 use tributary_store::DeleteRequest;
 use tributary_wal::message::{decode_message, inflated_bundle_bytes, inflated_bytes};
 use tributary_wal::packed_bundle::messages_of;
 
-use super::duplicates::DuplicateFinder;
+use super::accounts::EdgeAccount;
 use super::redirects::Redirects;
-use super::relay::RelayService;
+use super::row_filter::{RowFilter, row_check};
+use super::throttle::{MESSAGE_BYTES, Throttled};
+use crate::control::Control;
 use crate::ha_pairs::HaPairs;
-use crate::status::{EdgeReport, EdgeReports};
-use crate::templates::TemplateLearner;
+use crate::status::EdgeReport;
 
 const NO_QUORUM: &str = "this core cannot reach a quorum of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
@@ -46,6 +49,8 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// stops.
 const WATCH_CHECK_EVERY: Duration = Duration::from_millis(250);
 const REMOVED: &str = "this edge was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
+pub(super) const TOO_OLD_FOR_LABELS: &str = "an edge of release 0.1.0 adds no other label of a scope than the region of its token: upgrade it first";
+const UNREGISTERED: &str = "the cluster has no registration of this edge: start it with a new token from 'tributary ctl edge token --name'";
 
 /// The result of a step. An error is the rejection that the edge gets.
 type Answered<T> = Result<T, EdgeRejection>;
@@ -66,19 +71,132 @@ impl From<EdgeRejection> for ResponseKind {
     }
 }
 
-/// The service for one edge.
-pub(crate) struct EdgeService<'a> {
-    pub(crate) cluster: &'a Cluster,
-    pub(crate) reports: &'a EdgeReports,
-    pub(crate) redirects: &'a Redirects,
-    pub(crate) relay: &'a RelayService,
-    pub(crate) duplicates: &'a DuplicateFinder,
-    pub(crate) learner: &'a TemplateLearner,
-    pub(crate) peer: &'a PeerIdentity,
+impl From<Throttled> for EdgeRejection {
+    fn from(throttled: Throttled) -> Self {
+        EdgeRejection::Unavailable(throttled.to_string())
+    }
 }
 
-impl EdgeService<'_> {
-    pub(crate) async fn hello(&self, hello: Hello) -> Answered<ResponseKind> {
+/// The service for one request of an edge.
+pub(crate) struct EdgeService<'a> {
+    control: &'a Control,
+    cluster: &'a Cluster,
+    redirects: &'a Redirects,
+    peer: &'a PeerIdentity,
+    account: Arc<EdgeAccount>,
+    /// The cluster metadata when the request has arrived, which has the edge's scope.
+    arrival: Arc<ClusterMetadata>,
+}
+
+impl<'a> EdgeService<'a> {
+    pub(crate) fn new(
+        control: &'a Control,
+        redirects: &'a Redirects,
+        peer: &'a PeerIdentity,
+    ) -> Self {
+        let cluster = &control.cluster;
+        let account = control.accounts.of(&peer.name);
+        EdgeService { control, cluster, redirects, peer, account, arrival: cluster.metadata() }
+    }
+
+    /// This match has no default arm, so a new kind of request does not compile until someone has
+    /// decided whether edges may send it.
+    pub(crate) async fn answer(
+        mut self,
+        request: RequestKind,
+        bulk: Bytes,
+    ) -> Answered<ResponseKind> {
+        use RequestKind::*;
+
+        if !matches!(request, Propose(_) | ProposeBundle(_)) {
+            self.account.throttle.admit_request().await?;
+        }
+        self.await_registration().await?;
+        match request {
+            Hello(request) => Box::pin(self.hello(request)).await,
+            Propose(request) => self.propose(request, bulk).await,
+            ProposeBundle(request) => self.propose_bundle(request, bulk).await,
+            Watch(request) => self.watch(request).await,
+            ShareDecisions(request) => self.share_decisions(request).await,
+            ElectReplicas(request) => self.elect_replicas(request).await,
+            ListProducers(request) => Box::pin(self.list_producers(request)).await,
+            ReportLoss(request) => Box::pin(self.report_loss(request)).await,
+            ShareNames(request) => Box::pin(self.share_names(request)).await,
+            UpdateCopy(request) => Box::pin(self.update_copy(request)).await,
+            Identify(_)
+            | Status(_)
+            | ReadShards(_)
+            | CloseEdges(_)
+            | Delete(_)
+            | Join(_)
+            | Heartbeat(_)
+            | Usage(_)
+            | CompareRequests(_)
+            | CountLabelSets(_)
+            | FetchCa(_)
+            | CheckIds(_)
+            | Relay(_)
+            | AppendEntries(_)
+            | RequestVote(_)
+            | Forward(_)
+            | CatchUp(_)
+            | Export(_)
+            | ReadFile(_)
+            | ReleaseExport(_)
+            | ReplicaSize(_)
+            | TransferLeadership(_) => {
+                Err(EdgeRejection::Rejected(format!("{} is not a core", self.peer.name)))
+            }
+        }
+    }
+
+    /// An edge whose registration this core lacks would have no scope. It has just joined at another
+    /// core, or its registration has expired or was lost in a restore.
+    async fn await_registration(&mut self) -> Answered<()> {
+        let is_known =
+            |metadata: &ClusterMetadata| metadata.registrations.nodes.contains_key(&self.peer.name);
+        if is_known(&self.arrival) || is_removed(self.cluster, self.peer) {
+            return Ok(());
+        }
+        self.check_serving()?;
+        self.check_quorum()?;
+        self.account.throttle.admit_change().await?;
+        let latest = self.latest_metadata().await?;
+        if !is_known(&latest) && latest.membership.level >= Levels::SCOPES {
+            return Err(EdgeRejection::Unavailable(UNREGISTERED.into()));
+        }
+        self.arrival = latest;
+        Ok(())
+    }
+
+    async fn latest_metadata(&self) -> Answered<Arc<ClusterMetadata>> {
+        let latest = timeout(JOIN_TIMEOUT, Box::pin(self.cluster.latest_metadata())).await;
+        latest.ok().and_then(Result::ok).ok_or_else(|| EdgeRejection::Elsewhere(NO_QUORUM.into()))
+    }
+
+    fn scope(&self) -> Option<&EdgeScope> {
+        self.arrival.registrations.scope_of(&self.peer.name)
+    }
+
+    fn has_tenant(&self, tenant: &str) -> bool {
+        self.scope().is_none_or(|scope| scope.has_tenant(tenant))
+    }
+
+    fn check_tenant(&self, tenant: &str) -> Answered<()> {
+        let reason =
+            || EdgeRejection::Rejected("the tenant is outside the scope of this edge".into());
+        self.has_tenant(tenant).then_some(()).ok_or_else(reason)
+    }
+
+    /// An edge names its own region only if its registration has none.
+    fn region(&self, claimed: String) -> String {
+        let fixed = self.scope().and_then(|scope| scope.labels.get(EdgeScope::REGION));
+        let registered = self.arrival.registrations.nodes.get(&self.peer.name);
+        let region = fixed.or(registered.map(|node| &node.location));
+        region.filter(|region| !region.is_empty()).cloned().unwrap_or(claimed)
+    }
+
+    async fn hello(&self, hello: Hello) -> Answered<ResponseKind> {
         let Hello {
             region,
             edge,
@@ -86,10 +204,10 @@ impl EdgeService<'_> {
             waiting_bytes,
             levels,
             registry_version,
-            tenants,
+            mut tenants,
             is_signing_off,
             is_signing_on,
-            sampled_requests,
+            mut sampled_requests,
             now_ms,
             link,
             feed,
@@ -102,20 +220,24 @@ impl EdgeService<'_> {
         let id = edge_id(&edge)?;
         if is_signing_on {
             // A core that has not applied the sign-off yet would find nothing to change.
-            let latest = timeout(JOIN_TIMEOUT, Box::pin(self.cluster.latest_metadata())).await;
-            if !matches!(latest, Ok(Ok(_))) {
-                return Err(EdgeRejection::Elsewhere(NO_QUORUM.into()));
-            }
+            self.account.throttle.admit_change().await?;
+            self.latest_metadata().await?;
         }
+        let region = self.region(region);
         let membership = self.cluster.membership();
         let name = self.peer.name.clone();
         let levels = levels.unwrap_or_default();
+        if self.scope().is_some_and(|scope| !can_follow(levels, &region, scope)) {
+            return Err(EdgeRejection::Unavailable(TOO_OLD_FOR_LABELS.into()));
+        }
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
         self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
         if let Some(feed) = feed.filter(|_| membership.level >= Levels::FEEDS) {
             self.put_feed(id, &feed, replaces_feed).await?;
         }
-        self.duplicates.add(self.peer.name.to_string(), sampled_requests);
+        tenants.retain(|tenant, _| self.has_tenant(tenant));
+        sampled_requests.retain(|sample| self.has_tenant(&sample.tenant));
+        self.control.duplicates.add(self.peer.name.to_string(), sampled_requests);
         let report = EdgeReport {
             waiting_messages,
             waiting_bytes,
@@ -125,7 +247,7 @@ impl EdgeService<'_> {
             link,
             at_ms: 0,
         };
-        if self.reports.add(id, report) {
+        if self.control.reports.add(id, report) {
             info!(peer = %self.peer.name, region, "an edge has connected");
         }
         Ok(ResponseKind::Hello(HelloResponse {
@@ -136,7 +258,7 @@ impl EdgeService<'_> {
         }))
     }
 
-    pub(crate) async fn watch(&self, request: Watch) -> Answered<ResponseKind> {
+    async fn watch(&self, request: Watch) -> Answered<ResponseKind> {
         let began = Instant::now();
         let mut registries = self.cluster.access().subscribe();
         loop {
@@ -152,7 +274,7 @@ impl EdgeService<'_> {
                 || membership.version > request.membership_version
                 || began.elapsed() >= WATCH_TIMEOUT
             {
-                let tenant_registry = is_newer.then(|| tenant_registry.for_edges().encode());
+                let tenant_registry = is_newer.then(|| self.own_registry()).transpose()?;
                 return Ok(ResponseKind::Watch(WatchResponse {
                     tenant_registry: tenant_registry.unwrap_or_default(),
                     membership_version: membership.version,
@@ -167,19 +289,26 @@ impl EdgeService<'_> {
         }
     }
 
-    pub(crate) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<ResponseKind> {
+    /// The scope and the version of the tenant registry have to come from the same state.
+    fn own_registry(&self) -> Answered<Bytes> {
+        let metadata = self.cluster.metadata();
+        let scope = metadata.registrations.scope_of(&self.peer.name);
+        if scope.is_none() && self.scope().is_some() {
+            return Err(EdgeRejection::Unavailable(UNREGISTERED.into()));
+        }
+        Ok(metadata.tenant_registry.for_edge(scope).encode())
+    }
+
+    async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<ResponseKind> {
+        self.admit_bytes(inflated_bytes(&encoded).max(encoded.len()), 1).await?;
         let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
         let message = message.map_err(unreadable)?;
         self.admit(&request.cluster, message.producer().edge).await?;
-        let mut answers = self.propose_to(request.shard, &[message]).await?;
+        let mut answers = self.propose_to(request.shard, vec![message]).await?;
         Ok(ResponseKind::Propose(answers.remove(0)))
     }
 
-    pub(crate) async fn propose_bundle(
-        &self,
-        request: ProposeBundle,
-        bulk: Bytes,
-    ) -> Answered<ResponseKind> {
+    async fn propose_bundle(&self, request: ProposeBundle, bulk: Bytes) -> Answered<ResponseKind> {
         let malformed = || EdgeRejection::Rejected("the bundle is malformed".into());
         let runs = request.shards.chunk_by(u32::eq).count();
         if !(1..=self.cluster.store().shards().into()).contains(&runs) {
@@ -192,6 +321,7 @@ impl EdgeService<'_> {
         }
         let bytes =
             if request.is_packed { bulk.len() } else { inflated_bundle_bytes(&bulk, count) };
+        self.admit_bytes(bytes.max(bulk.len()), count).await?;
         let messages = off_runtime_if_large(bytes, || messages_of(&request, &bulk));
         let messages = messages.map_err(unreadable)?;
         let edge = messages[0].producer().edge;
@@ -199,37 +329,41 @@ impl EdgeService<'_> {
             return Err(malformed());
         }
         self.admit(&request.cluster, edge).await?;
-        let answers = self.propose_to_each(&request.shards, &messages).await?;
+        let answers = self.propose_to_each(&request.shards, messages).await?;
         Ok(ResponseKind::ProposeBundle(BundleResponse { answers }))
     }
 
-    pub(crate) async fn share_decisions(&self, request: ShareDecisions) -> Answered<ResponseKind> {
+    async fn share_decisions(&self, request: ShareDecisions) -> Answered<ResponseKind> {
         self.check_serving()?;
         self.check_quorum()?;
         self.check_registered(EdgeRejection::Unavailable)?;
+        self.check_tenant(&request.tenant)?;
         let request = ShareDecisions { sender: self.peer.name.to_string(), ..request };
-        let shared = self.relay.share_at_leader(request).await;
+        let shared = self.control.relay.share_at_leader(request).await;
         shared
             .map(ResponseKind::ShareDecisions)
             .map_err(|error| EdgeRejection::Unavailable(error.to_string()))
     }
 
-    pub(crate) async fn share_names(&self, request: ShareNames) -> Answered<ResponseKind> {
+    async fn share_names(&self, mut request: ShareNames) -> Answered<ResponseKind> {
         self.check_serving()?;
         self.check_registered(EdgeRejection::Unavailable)?;
-        self.learner.send_to_leader(request).await;
+        request.samples.retain(|sample| self.has_tenant(&sample.tenant));
+        self.control.templates.learner.send_to_leader(request).await;
         Ok(ResponseKind::ShareNames(Empty {}))
     }
 
-    pub(crate) async fn elect_replicas(&self, request: ElectReplicas) -> Answered<ResponseKind> {
+    async fn elect_replicas(&self, request: ElectReplicas) -> Answered<ResponseKind> {
         self.check_serving()?;
         self.check_quorum()?;
         self.check_registered(EdgeRejection::Unavailable)?;
+        self.check_tenant(&request.tenant)?;
+        self.account.throttle.admit_change().await?;
         let elected = HaPairs(self.cluster.clone()).elect(request).await;
         elected.map(ResponseKind::ElectReplicas).map_err(EdgeRejection::Unavailable)
     }
 
-    pub(crate) async fn list_producers(&self, request: ListProducers) -> Answered<ResponseKind> {
+    async fn list_producers(&self, request: ListProducers) -> Answered<ResponseKind> {
         let edge = edge_id(&request.edge)?;
         self.check_quorum()?;
         self.admit(&request.cluster, edge).await?;
@@ -237,28 +371,31 @@ impl EdgeService<'_> {
         producers.map(ResponseKind::ListProducers).map_err(EdgeRejection::Unavailable)
     }
 
-    pub(crate) async fn report_loss(&self, request: ReportLoss) -> Answered<ResponseKind> {
+    async fn report_loss(&self, request: ReportLoss) -> Answered<ResponseKind> {
         let edge = edge_id(&request.edge)?;
         self.check_quorum()?;
         self.admit(&request.cluster, edge).await?;
+        self.account.throttle.admit_change().await?;
         self.cluster.report_loss(edge, request).await.map_err(EdgeRejection::Unavailable)?;
         Ok(ResponseKind::ReportLoss(Empty {}))
     }
 
-    pub(crate) async fn update_copy(
-        &self,
-        request: UpdateCopy,
-        rules: &Rules,
-    ) -> Answered<ResponseKind> {
+    async fn update_copy(&self, request: UpdateCopy) -> Answered<ResponseKind> {
+        let rules = &self.control.tenants.rules;
         let edge = edge_id(&request.edge)?;
         self.check_quorum()?;
         self.admit(&request.cluster, edge).await?;
-        let tenants = request.tenants.iter().filter_map(|name| Tenant::new(name).ok()).collect();
+        let named =
+            BTreeSet::from_iter(request.tenants.iter().filter_map(|name| Tenant::new(name).ok()));
+        let mut tenants = named.clone();
+        tenants.retain(|tenant| self.has_tenant(tenant.as_str()));
         let log = self.cluster.metadata().delete_log();
         let deletes = log.since(request.next_delete.unwrap_or(log.next()));
+        // A tenant that is deleted is no longer in the scope.
         let is_wanted = |encoded: &&Bytes| {
-            DeleteRequest::decode(encoded)
-                .is_ok_and(|delete| BTreeSet::contains(&tenants, &delete.tenant))
+            DeleteRequest::decode(encoded).is_ok_and(|delete| {
+                if delete.id.erases() { &named } else { &tenants }.contains(&delete.tenant)
+            })
         };
         Ok(ResponseKind::UpdateCopy(CopyUpdate {
             rules: rules.for_local_copy(&tenants, request.rules_version),
@@ -277,12 +414,13 @@ impl EdgeService<'_> {
     async fn propose_to_each(
         &self,
         shards: &[u32],
-        mut messages: &[ProducerMessage],
+        messages: Vec<ProducerMessage>,
     ) -> Answered<Vec<CommandResponse>> {
+        let mut messages = messages.into_iter();
         let runs = Vec::from_iter(shards.chunk_by(u32::eq));
         let mut waiting = FuturesUnordered::new();
         for (position, run) in runs.iter().enumerate() {
-            let own = messages.split_off(..run.len()).expect("each message has its shard");
+            let own = messages.by_ref().take(run.len()).collect();
             waiting.push(self.propose_to(run[0], own).map_ok(move |answers| (position, answers)));
         }
         let mut by_run: BTreeMap<_, _> =
@@ -304,20 +442,34 @@ impl EdgeService<'_> {
     async fn propose_to(
         &self,
         shard: u32,
-        messages: &[ProducerMessage],
+        mut messages: Vec<ProducerMessage>,
     ) -> Answered<Vec<CommandResponse>> {
         let shard = self.shard(shard)?;
+        let count = messages.len();
         let proposed = async {
-            match messages {
+            // A message that is refused ends the run. Those in front of it are proposed.
+            let mut refusal = None;
+            for (position, message) in messages.iter_mut().enumerate() {
+                if let Err(error) = Box::pin(self.confine(shard, message)).await {
+                    refusal = Some((position, error));
+                    break;
+                }
+            }
+            let mut answers = match &messages[..refusal.as_ref().map_or(count, |(at, _)| *at)] {
+                [] => Vec::new(),
                 [message] => vec![self.cluster.propose(shard, message.clone()).await],
                 batches => self.cluster.propose_run(shard, batches).await,
+            };
+            if let Some((_, error)) = refusal {
+                answers.resize(count, Err(error));
             }
+            answers
         };
         tokio::select! {
             biased;
             () = self.cluster.await_unavailable(shard) => {
                 self.check_quorum()?;
-                Ok(unavailable(shard, ReplicationError::NoLeader.to_string(), messages.len()))
+                Ok(unavailable(shard, ReplicationError::NoLeader.to_string(), count))
             }
             answers = proposed => {
                 let progress = self.cluster.progress(shard);
@@ -328,6 +480,32 @@ impl EdgeService<'_> {
                 Ok(answers.into_iter().map(response).collect())
             }
         }
+    }
+
+    async fn admit_bytes(&self, bytes: usize, messages: usize) -> Answered<()> {
+        let Some(scope) = self.scope() else { return Ok(()) };
+        let bytes = bytes + messages * MESSAGE_BYTES;
+        Ok(self.account.throttle.admit_bytes(scope.max_rate, bytes).await?)
+    }
+
+    /// Checks the producer of a message, and removes its rows outside the scope.
+    async fn confine(
+        &self,
+        shard: ShardId,
+        message: &mut ProducerMessage,
+    ) -> Result<(), ProposeError> {
+        let EdgeAccount { throttle, known_ids: known } = &*self.account;
+        let EdgeService { cluster, peer, .. } = *self;
+        if matches!(message, ProducerMessage::Batch(batch) if is_filtered(&batch.payload)) {
+            return Err(ProposeError::Malformed {
+                shard,
+                reason: "only cores filter batches".into(),
+            });
+        }
+        let admitted = throttle.admit_producer(cluster, shard, message.producer()).await;
+        admitted.map_err(|error| ProposeError::Unavailable { shard, reason: error.to_string() })?;
+        let Some(check) = row_check(&self.arrival, &peer.name) else { return Ok(()) };
+        RowFilter { cluster, edge: &peer.name, check, known, throttle, shard }.apply(message).await
     }
 
     /// Checks that this core takes the messages of an edge.
@@ -351,7 +529,7 @@ impl EdgeService<'_> {
             edge,
             EdgeMember {
                 name,
-                region: String::new(),
+                region: self.region(String::new()),
                 levels: Levels { oldest: level, newest: level },
                 signed_off_ms: None,
             },
@@ -370,6 +548,17 @@ impl EdgeService<'_> {
         if state.edges.get(&id) == Some(&member) {
             return Ok(());
         }
+        // The cluster forgets the earlier data folders that have signed off. A stolen edge would leave
+        // their producers open.
+        let is_replaced = |(known_id, known): &(&String, &EdgeMember)| {
+            known.name == member.name && known.signed_off_ms.is_some() && **known_id != id
+        };
+        let replaced =
+            Vec::from_iter(state.edges.iter().filter(is_replaced).map(|(id, _)| id.clone()));
+        if !replaced.is_empty() && self.scope().is_some() {
+            let closed = Box::pin(self.control.edges.close(&replaced)).await;
+            closed.map_err(|error| EdgeRejection::Unavailable(error.to_string()))?;
+        }
         self.change(MetadataCommand::JoinEdge { id, member }).await
     }
 
@@ -386,6 +575,7 @@ impl EdgeService<'_> {
     }
 
     async fn change(&self, command: MetadataCommand) -> Answered<()> {
+        self.account.throttle.admit_change().await?;
         match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.change(command))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(ChangeError::Refused(reason))) => {
@@ -396,15 +586,9 @@ impl EdgeService<'_> {
         }
     }
 
-    pub(crate) fn is_removed(&self) -> bool {
-        let key = self.peer.key.to_string();
-        self.cluster.metadata().registrations.ended.contains_key(&key)
-            || self.cluster.membership().has_revoked(&key)
-    }
-
     /// An edge that was removed from the cluster gets this kind of `refusal`.
     fn check_registered(&self, refusal: fn(String) -> EdgeRejection) -> Answered<()> {
-        if self.is_removed() { Err(refusal(REMOVED.into())) } else { Ok(()) }
+        if is_removed(self.cluster, self.peer) { Err(refusal(REMOVED.into())) } else { Ok(()) }
     }
 
     /// Checks that this core serves the edges of the cluster with this id.
@@ -452,6 +636,19 @@ impl EdgeService<'_> {
             .unwrap_or_default()
             .to_be_bytes()
     }
+}
+
+/// Whether an edge of these levels in this region adds the labels of a scope to its data.
+pub(super) fn can_follow(levels: Levels, region: &str, scope: &EdgeScope) -> bool {
+    let is_region =
+        |(name, value): (&String, &String)| name == EdgeScope::REGION && value == region;
+    levels.newest >= Levels::SCOPES || scope.labels.iter().all(is_region)
+}
+
+pub(crate) fn is_removed(cluster: &Cluster, edge: &PeerIdentity) -> bool {
+    let key = edge.key.to_string();
+    cluster.metadata().registrations.ended.contains_key(&key)
+        || cluster.membership().has_revoked(&key)
 }
 
 fn unavailable(shard: ShardId, reason: String, messages: usize) -> Vec<CommandResponse> {

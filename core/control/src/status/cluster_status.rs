@@ -383,6 +383,7 @@ fn loss_status(loss: &DataLoss) -> LossStatus {
         causes: loss.causes.iter().map(ToString::to_string).collect(),
         edges: loss.edges.iter().cloned().collect(),
         is_acknowledged: loss.is_acknowledged,
+        tenants: tributary_access::stored::Field::to_field(&loss.tenants),
     }
 }
 

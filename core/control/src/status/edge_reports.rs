@@ -63,6 +63,12 @@ impl EdgeReports {
             .collect()
     }
 
+    /// Forgets the edges that the cluster metadata no longer has.
+    pub(crate) fn expire(&self) {
+        let edges = &self.cluster.metadata().edges;
+        self.by_edge.lock().retain(|id, _| edges.contains_key(&id.to_string()));
+    }
+
     fn is_recent(&self, report: &EdgeReport) -> bool {
         (self.cluster.now_ms() - report.at_ms).abs() <= Self::UNREACHABLE_AFTER_MS
     }

@@ -24,7 +24,7 @@ impl SpanSeries {
         day_ms: i64,
         counts: &mut TenantCounts,
     ) -> Result<(), SourceError> {
-        let visit = &mut |encoded: &[u8]| {
+        let visit = &mut |_, encoded: &[u8]| {
             if Family::from_encoded(encoded).is_some_and(|family| !family.is_volatile()) {
                 let (_, LabelSet { service, labels, one, .. }) = LabelSet::from_group(encoded, "")?;
                 counts.add_one(CountRow::Total, &one, &[]);
@@ -48,7 +48,7 @@ impl SpanSeries {
         let bounds = (self.options.bounds_ns)(tenant);
         let bounds = bounds.unwrap_or_else(|| present_bounds(used_bounds(view, tenant))).len();
         let mut groups = TenantCounts::default();
-        let visit = &mut |encoded: &[u8]| {
+        let visit = &mut |_, encoded: &[u8]| {
             let (family, mut set) = LabelSet::from_group(encoded, &naming.service)?;
             let more_buckets = if family.has_histogram() { bounds } else { 0 };
             set.one.series = (family.metrics().len().max(1) + more_buckets) as u64;
@@ -58,7 +58,7 @@ impl SpanSeries {
         };
         view.visit_groups_of_day(tenant, day_ms, visit).await.map_err(store_error)?;
         let mut series = TenantCounts::default();
-        let visit = &mut |encoded: &[u8]| {
+        let visit = &mut |_, encoded: &[u8]| {
             LabelSet::from_series(encoded, &naming.service).map(|set| set.add_to(&mut series, None))
         };
         view.visit_series_of_day(tenant, day_ms, visit).await.map_err(store_error)?;

@@ -29,6 +29,15 @@ pub struct EdgeWatermark {
     pub feed: Arc<Feed>,
 }
 
+impl Freshness {
+    /// Leaves out the edges whose scope lacks a tenant, so that their watermarks cannot delay it.
+    #[must_use]
+    pub fn for_tenant(&self, tenant: &Tenant) -> Freshness {
+        let edges = self.edges.iter().filter(|edge| edge.feed.may_include(tenant));
+        Freshness { edges: edges.cloned().collect(), ..*self }
+    }
+}
+
 impl SpanSeries {
     pub async fn freshness(&self) -> Result<Freshness, SourceError> {
         let read_ms = self.clock.now_ms();
@@ -71,7 +80,7 @@ impl SpanSeries {
     #[must_use]
     pub fn ignoring_losses(mut self) -> Self {
         self.options.unhealed = Arc::new(|_| BTreeMap::new());
-        self.options.losses = Arc::new(|_, _| Vec::new());
+        self.options.losses = Arc::new(|_, _, _| Vec::new());
         self
     }
 

@@ -107,6 +107,8 @@ pub struct Options {
     pub heavy_after: Duration,
     /// The edges for whose data answers do not wait.
     pub not_awaited: NotAwaited,
+    /// The edges whose scope lacks a tenant. Its answers never wait for them.
+    pub outside_scope: EdgesOfTenant,
     /// Whether a shard that cannot be read is an error, and not only a warning.
     pub needs_all_shards: bool,
     /// How warnings call an edge.
@@ -136,24 +138,26 @@ impl Default for Options {
             parallel_tasks: 1,
             heavy_after: Duration::from_millis(150),
             not_awaited: Arc::new(BTreeSet::new),
+            outside_scope: Arc::new(|_| BTreeSet::new()),
             needs_all_shards: false,
             edge_name: Arc::new(|edge| edge.to_string()),
             feed: Arc::new(|_| Feed::unreported("").into()),
             recorded_from: Arc::new(|_, _| None),
             unhealed: Arc::new(|_| BTreeMap::new()),
-            losses: Arc::new(|_, _| Vec::new()),
+            losses: Arc::new(|_, _, _| Vec::new()),
             wrap_task: Arc::new(|task| task),
         }
     }
 }
 
 pub type ConfiguredBounds = Arc<dyn Fn(&Tenant) -> Option<Vec<u64>> + Send + Sync>;
+pub type EdgesOfTenant = Arc<dyn Fn(&Tenant) -> BTreeSet<EdgeId> + Send + Sync>;
 pub type NotAwaited = Arc<dyn Fn() -> BTreeSet<EdgeId> + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
 pub type EdgeFeed = Arc<dyn Fn(EdgeId) -> Arc<Feed> + Send + Sync>;
 pub type UnhealedOutages = Arc<dyn Fn(&Tenant) -> BTreeMap<EdgeId, i64> + Send + Sync>;
 pub type RecordedFrom = Arc<dyn Fn(&Tenant, &[Matcher]) -> Option<Vec<Vec<Matcher>>> + Send + Sync>;
-pub type LossWarnings = Arc<dyn Fn(i64, i64) -> Vec<String> + Send + Sync>;
+pub type LossWarnings = Arc<dyn Fn(&Tenant, i64, i64) -> Vec<String> + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Clone)]

@@ -334,7 +334,7 @@ impl GroupTask {
         let lacked_shards = self.evaluation.state.lacks_shards_since_ms.is_some();
         let since_ms = if lacked_shards { due_ms } else { due_ms.max(self.began_ms) };
         let scheduled = &*self.scheduled;
-        let freshness = context.freshness().await;
+        let freshness = context.freshness().await.for_tenant(&scheduled.tenant);
         let waiting = Waiting {
             time_ms,
             waited_ms: context.now_ms() - since_ms,

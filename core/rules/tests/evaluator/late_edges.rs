@@ -155,7 +155,7 @@ async fn edge_that_stays_away_holds_its_alerts_until_it_is_removed() {
     let world = story.run(2000).await;
     let notified = world.notified();
     let of_site = notified.iter().find(|(.., annotations)| annotations.contains("No data"));
-    expect![[r#"{description="The cores do not watch its services and jobs: their alerts neither fire nor resolve. When the data arrives, the rules are evaluated again for this period.",edges="edge-2",services="mail, pay",summary="No data has arrived from edge-2 since 2024-10-04T00:06:30Z."}"#]].assert_eq(&of_site.unwrap().2);
+    expect![[r#"{description="The cores see no new failure of its services and jobs, and no recovery. When the data arrives, the rules are evaluated again for this period.",edges="edge-2",services="mail, pay",summary="No data has arrived from edge-2 since 2024-10-04T00:06:30Z."}"#]].assert_eq(&of_site.unwrap().2);
     assert_eq!(notified.iter().filter(|(_, ended, _)| ended.is_some()).count(), 0);
 
     let engine = Engine::default();

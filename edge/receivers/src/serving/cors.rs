@@ -108,7 +108,10 @@ impl CorsRules {
         }
     }
 
-    fn allowed_origin<'a>(&self, request_headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
+    pub(crate) fn allowed_origin<'a>(
+        &self,
+        request_headers: &'a HeaderMap,
+    ) -> Option<&'a HeaderValue> {
         let origin = request_headers.get(ORIGIN)?;
         let text = origin.to_str().ok()?;
         self.origins.iter().any(|pattern| pattern.matches(text)).then_some(origin)

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use tributary_access::KeyPolicy;
+use tributary_access::{AllowedHosts, KeyPolicy};
 use tributary_link::tcp::TlsPolicy;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub keys: KeyPolicy,
+    pub hosts: AllowedHosts,
     pub tls: TlsPolicy,
     pub limits: Limits,
     pub timeouts: Timeouts,

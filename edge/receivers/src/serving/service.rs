@@ -5,7 +5,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use tributary_access::ConnectionActivity;
+use http::HeaderMap;
+use tributary_access::{AllowedHosts, ConnectionActivity, Denied, KeyPolicy};
 use tributary_runtime::Shutdown;
 
 use super::cors::CorsRules;
@@ -22,6 +23,8 @@ pub(crate) struct Service {
     pub(crate) timeouts: Timeouts,
     pub(crate) cors: Option<Arc<CorsRules>>,
     pub(crate) shutdown: Shutdown,
+    keys: KeyPolicy,
+    hosts: AllowedHosts,
 }
 
 /// The outcome of a call.
@@ -45,7 +48,16 @@ impl Service {
             timeouts: options.timeouts,
             cors: options.cors.as_ref().map(CorsRules::new).map(Arc::new),
             shutdown,
+            keys: options.keys,
+            hosts: options.hosts.clone(),
         }
+    }
+
+    /// Rejects the requests of web pages that may not use this port.
+    pub(crate) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Denied> {
+        let is_allowed =
+            self.cors.as_ref().is_some_and(|cors| cors.allowed_origin(headers).is_some());
+        self.hosts.check(self.keys, headers, is_allowed)
     }
 
     /// Returns the service for the calls of one connection.

@@ -625,7 +625,7 @@ async fn only_pages_of_allowed_origins_may_send() {
         assert_eq!(reply.header("access-control-allow-origin"), Some(ours));
         let headers = [JSON, ("Origin", "https://evil.example")];
         let reply = send(rig.http, &format!("POST {path}"), &headers, body).await;
-        assert_eq!((reply.status, reply.header("access-control-allow-origin")), (status, None));
+        assert_eq!((reply.status, reply.header("access-control-allow-origin")), (403, None));
         assert_eq!(reply.header("vary"), Some("origin"));
     }
     // Without CORS headers, OPTIONS is an unsupported method like any other.
@@ -641,7 +641,7 @@ async fn without_cors_settings_no_page_may_send() {
     let reply = send(rig.http, "OPTIONS /v1/traces", &asks, b"").await;
     assert_refused(&reply, 405, Code::Unimplemented, JSON.1);
     let reply = send(rig.http, "POST /v1/traces", &[JSON, asks[0]], b"{}").await;
-    assert_eq!((reply.status, reply.header("vary")), (200, None));
+    assert_eq!((reply.status, reply.header("vary")), (403, None));
     assert_eq!(reply.header("access-control-allow-origin"), None);
     rig.stop().await;
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tributary_model::{Duration, Feed};
-use tributary_proto::Timeline;
+use tributary_model::{Duration, EdgeScope, Feed, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
+use tributary_proto::{Timeline, node};
 
 use super::Field;
 use super::messages::{DocumentChange, FailedRelease, Numbers, Strings};
@@ -38,6 +38,28 @@ stored_field!(
     |(release, reason)| FailedRelease { release: release.clone(), reason: reason.clone() },
     |failed| Some((failed.release, failed.reason))
 );
+
+stored_field!(
+    BTreeSet<Tenant> as node::TenantNames,
+    |tenants| node::TenantNames { names: tenants.to_field() },
+    |tenants| Field::from_field(tenants.names)
+);
+stored_field!(
+    EdgeScope as node::EdgeScope,
+    |scope| node::EdgeScope {
+        tenants: scope.tenants.to_field(),
+        labels: scope.labels.clone(),
+        max_rate: scope.max_rate
+    },
+    |scope| Some(EdgeScope {
+        tenants: Field::from_field(scope.tenants)?,
+        labels: scope.labels,
+        max_rate: scope.max_rate
+    })
+);
+stored_field!(EdgeScope as Option<node::EdgeScope>, |scope| Some(scope.to_field()), |required| {
+    Field::from_field(required?)
+});
 
 impl<F, T: Field<F>> Field<Option<F>> for Option<T> {
     fn to_field(&self) -> Option<F> {

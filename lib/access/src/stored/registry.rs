@@ -19,7 +19,8 @@ stored_struct!(TenantRegistry {
     keys,
     restrictions,
     templates,
-    default_retention
+    default_retention,
+    edge_scope
 });
 stored_struct!(Restrictions { is_full, labels, sampled_services });
 stored_struct!(TenantTemplates { by_service });

@@ -48,11 +48,14 @@ impl ClusterMetadata {
             PutRuleFiles { files } => rules_event(files, &self.rule_files)?,
             ChangeSettings { from, to } => settings_event(*from, *to),
             CreateToken { fingerprint, token, .. } => {
-                let Token { is_for_cores, location, hosts, uses_left, .. } = token;
+                let Token { is_for_cores, location, hosts, uses_left, scope, .. } = token;
                 let role = if *is_for_cores { "cores" } else { "edges" };
                 let id = Token::id(fingerprint);
-                let details =
-                    format!("{id}: {uses_left} {role} in {location:?} with the hosts {hosts:?}");
+                let scope =
+                    scope.as_ref().map(|scope| format!(", for {scope}")).unwrap_or_default();
+                let details = format!(
+                    "{id}: {uses_left} {role} in {location:?} with the hosts {hosts:?}{scope}"
+                );
                 AuditEvent::new("token.create", details)
             }
             RevokeToken { fingerprint } => AuditEvent::new("token.revoke", Token::id(fingerprint)),
@@ -67,6 +70,10 @@ impl ClusterMetadata {
                 let name = self.registrations.for_key(key).map(|(name, _)| name.to_string());
                 AuditEvent::new("node.revoke", name.as_ref().unwrap_or(key))
             }
+            SetScope { edge, scope } => AuditEvent::new(
+                "edge.scope",
+                format!("{edge}: {scope}; {} bytes a second", scope.max_rate),
+            ),
             RemoveEdges { ids } => {
                 let names = ids.iter().filter_map(|id| Some(&self.edges.get(id)?.name));
                 AuditEvent::new("edge.remove", list(names))

@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 
 use crate::batches::references::{REFERENCE_BYTES, ReferenceCoder};
-use crate::batches::section::{DELTA_SET_V1, WITH_REFERENCES};
-use crate::codec::Writer;
+use crate::batches::section::{DELTA_SET_V1, FILTERED, Section, WITH_REFERENCES, sections};
+use crate::codec::{DecodeError, Writer};
 use crate::{
     Delta, Layout, Point, RequestSamples, SampleRow, SeriesId, Tenant, WindowEnd, day_of,
     keep_first_values, points_bytes,
@@ -112,10 +112,7 @@ impl<'a> BatchWriter<'a> {
             if rows.iter().all(|row| row.is_known) {
                 self.add_reference(rows[0].id, &points);
             } else {
-                self.begin_definition(rows[0].labels);
-                for (time_ms, value) in &points {
-                    self.add_item(*time_ms, |w| value.encode(w));
-                }
+                self.add_samples(rows[0].labels, &points);
             }
         }
     }
@@ -127,6 +124,13 @@ impl<'a> BatchWriter<'a> {
 
     fn is_full(&self) -> bool {
         self.bytes >= BATCH_TARGET_BYTES && self.batches.len() + 1 < self.max_batches
+    }
+
+    fn add_samples(&mut self, labels: &[u8], points: &[Point]) {
+        self.begin_definition(labels);
+        for (time_ms, value) in points {
+            self.add_item(*time_ms, |w| value.encode(w));
+        }
     }
 
     fn add_reference(&mut self, id: SeriesId, mut points: &[Point]) {
@@ -215,6 +219,47 @@ impl<'a> BatchWriter<'a> {
         self.batches.push(w.into_bytes());
         self.bytes = 0;
     }
+}
+
+/// Returns a batch with only the groups and series that `keep` accepts.
+pub fn filter_batch(
+    batch: &[u8],
+    mut keep: impl FnMut(&Tenant, &Section<'_>) -> bool,
+) -> Result<Vec<u8>, DecodeError> {
+    // The writer borrows the tenants and the layouts, so they are read first.
+    let mut tenants = Vec::new();
+    let mut layouts = Vec::new();
+    sections(batch, |section| {
+        match section {
+            Section::Tenant(tenant) => tenants.push(tenant),
+            Section::Layout(_, layout) => layouts.push(layout),
+            Section::Group { .. } | Section::Series { .. } => {}
+        }
+        Ok(())
+    })?;
+    let mut tenants = tenants.iter();
+    let mut layouts = layouts.iter();
+    let mut writer = BatchWriter::new(1);
+    let mut delta = Delta::default();
+    sections(batch, |section| {
+        match section {
+            Section::Tenant(_) => writer.begin_tenant(tenants.next().expect("it was read before")),
+            Section::Layout(..) => writer.begin_layout(layouts.next()),
+            _ if !keep(writer.tenant.expect("a tenant comes first"), &section) => {}
+            Section::Group { definition, deltas, .. } => {
+                writer.begin_definition(definition);
+                deltas
+                    .each(writer.layout, &mut delta, |end, delta| writer.add_window(end, delta))?;
+            }
+            Section::Series { id, labels: None, points } => writer.add_reference(id, points),
+            Section::Series { labels: Some(labels), points, .. } => {
+                writer.begin_layout(None);
+                writer.add_samples(labels, points);
+            }
+        }
+        Ok(())
+    })?;
+    Ok([vec![FILTERED], writer.finish().remove(0)].concat())
 }
 
 impl List {

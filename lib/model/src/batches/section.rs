@@ -25,6 +25,8 @@ use crate::tenant::Tenant;
 pub(crate) const DELTA_SET_V1: u8 = 3;
 /// The first byte of a batch that has references.
 pub(crate) const WITH_REFERENCES: u8 = 4;
+/// The byte in front of a batch from which a core has removed rows. It needs format level 2.
+pub(crate) const FILTERED: u8 = 5;
 
 /// A section of a batch. Each section belongs to the tenant and the layout that were read last. A
 /// tenant occurs once for its part of the set, and once for its references.
@@ -97,11 +99,18 @@ pub fn sections(
     bytes: &[u8],
     mut take: impl FnMut(Section<'_>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
+    let bytes = bytes.strip_prefix(&[FILTERED]).unwrap_or(bytes);
     let [WITH_REFERENCES, rest @ ..] = bytes else { return set(bytes, &mut take) };
     let mut r = Reader::new(rest);
     set(r.bytes()?, &mut take)?;
     references(&mut r, &mut take)?;
     r.finish()
+}
+
+/// Whether [`filter_batch`](crate::filter_batch) has written a batch. Its digest is then that of the
+/// original, so that a shard recognises a retry although the filter has changed.
+pub fn is_filtered(batch: &[u8]) -> bool {
+    batch.first() == Some(&FILTERED)
 }
 
 /// Whether at least three quarters of a batch are references, so that it is not worth compressing.

@@ -37,7 +37,7 @@ async fn each_group_of_a_day_is_visited_once() {
     for (day_ms, expected) in [(now_ms, 3), (now_ms - DAY_MS, 0)] {
         let mut visited = 0;
         let visit =
-            &mut |encoded: &[u8]| Group::read_fields(encoded, |_, _| {}).map(|_| visited += 1);
+            &mut |_, encoded: &[u8]| Group::read_fields(encoded, |_, _| {}).map(|_| visited += 1);
         view.visit_groups_of_day(&tenant, day_ms, visit).await.unwrap();
         assert_eq!(visited, expected);
     }

@@ -212,7 +212,5 @@ impl Histogram {
 
 /// The query engine reserves names that begin with two underscores, and histograms reserve `le`.
 fn is_label_name(name: &str) -> bool {
-    let letters = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
-    let first = name.bytes().next().is_some_and(|b| !b.is_ascii_digit());
-    letters && first && !name.starts_with("__") && name != "le" && name.len() <= MAX_NAME_BYTES
+    tributary_model::is_external_label(name) && name.len() <= MAX_NAME_BYTES
 }

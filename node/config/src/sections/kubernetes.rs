@@ -1,5 +1,9 @@
 //! The section `kubernetes`: what a node that runs in a pod asks of the Kubernetes API.
 
+use std::collections::BTreeMap;
+
+use tributary_model::{EdgeScope, Tenant};
+
 use crate::checks::Checks;
 use crate::yaml::section;
 
@@ -18,6 +22,10 @@ section! {
         /// The host names in the certificates of the edges that join by their service account. Only
         /// cores read it.
         pub edge_hosts: Vec<String> = Vec::new(),
+        /// The tenants in the scope with which those edges join. Empty: all tenants.
+        pub edge_tenants: Vec<String> = Vec::new(),
+        /// The external labels in that scope.
+        pub edge_labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Whether spans get the namespace, workload, name and node of their pod. It adds the
         /// dimensions k8s.namespace.name and k8s.workload.name.
         pub attributes: bool = false,
@@ -35,5 +43,20 @@ impl Kubernetes {
             );
         }
         checks.count("edge_hosts", self.edge_hosts.len(), 0..=64);
+        self.edge_tenants.iter().for_each(|tenant| checks.tenant("edge_tenants", tenant));
+        if let Some(Err(problem)) = self.edge_scope().as_ref().map(EdgeScope::check) {
+            checks.invalid("edge_labels", problem, "a valid scope");
+        }
+    }
+
+    /// `None` if no field narrows it.
+    pub fn edge_scope(&self) -> Option<EdgeScope> {
+        let tenants = self.edge_tenants.iter().filter_map(|name| Tenant::new(name).ok());
+        let scope = EdgeScope {
+            tenants: (!self.edge_tenants.is_empty()).then(|| tenants.collect()),
+            labels: self.edge_labels.clone(),
+            ..EdgeScope::default()
+        };
+        (scope != EdgeScope::default()).then_some(scope)
     }
 }

@@ -53,6 +53,10 @@ section! {
         /// on this machine that does not authenticate clients. Use `never` behind a proxy that
         /// authenticates all clients: the header X-Scope-OrgID then names the tenant.
         pub require_api_keys: RequireApiKeys = RequireApiKeys::Auto,
+        /// The host names, such as metrics.example.com or *.example.com, that ports without API keys
+        /// serve besides localhost and IP addresses. With `require_api_keys: never`, an empty list
+        /// allows all names.
+        pub allowed_hosts: Vec<String> = Vec::new(),
     }
 }
 
@@ -164,6 +168,12 @@ impl Listen {
                 quoted(name),
                 "a host name or an IP address, without a port",
             );
+        }
+        for (at, name) in self.allowed_hosts.iter().enumerate() {
+            if check_host(name.strip_prefix("*.").unwrap_or(name)).is_err() {
+                let wanted = "a host name without a port, which may begin with *.";
+                checks.invalid(&format!("allowed_hosts[{at}]"), quoted(name), wanted);
+            }
         }
         for (field, own) in [
             ("otlp_grpc", &self.otlp_grpc),

@@ -72,7 +72,7 @@ pub struct LeaveArgs {
 
 pub(crate) async fn run(command: CoreCommand) -> Result<()> {
     match command {
-        CoreCommand::Token { zone, token } => token.create(Role::Core, zone).await,
+        CoreCommand::Token { zone, token } => token.create(Role::Core, zone, None).await,
         CoreCommand::List(admin) => {
             let status = admin.status().await?;
             match admin.output {

@@ -1,12 +1,16 @@
 //! `tributary ctl edge`.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Subcommand;
 use serde_json::json;
-use tributary_admin_proto::json::edge_to_json;
-use tributary_admin_proto::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest};
+use tributary_access::stored::Field;
+use tributary_admin_proto::json::{edge_to_json, scope_to_json};
+use tributary_admin_proto::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest, SetEdgeScopeRequest};
+use tributary_config::Size;
 use tributary_identity::Role;
+use tributary_model::EdgeScope;
 
+use super::scopes::{ScopeArgs, describe, read_scope};
 use super::tokens::TokenArgs;
 use crate::client::{AdminArgs, Output, print_json};
 use crate::table::{age, table};
@@ -20,7 +24,18 @@ pub enum EdgeCommand {
         #[arg(long, default_value = "")]
         region: String,
         #[command(flatten)]
+        scope: ScopeArgs,
+        #[command(flatten)]
         token: TokenArgs,
+    },
+    /// Shows or changes the scope of an edge: the tenants and the labels that its data must have
+    Scope {
+        #[arg(value_name = "NAME")]
+        edge: String,
+        #[command(flatten)]
+        scope: ScopeArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
     },
     /// Lists all edges of the cluster, including those that are unreachable
     List {
@@ -44,7 +59,10 @@ pub enum EdgeCommand {
 
 pub(crate) async fn run(command: EdgeCommand) -> Result<()> {
     match command {
-        EdgeCommand::Token { region, token } => token.create(Role::Edge, region).await?,
+        EdgeCommand::Token { region, scope, token } => {
+            token.create(Role::Edge, region, scope.applied_to(EdgeScope::default())).await?;
+        }
+        EdgeCommand::Scope { edge, scope, admin } => change_scope(edge, scope, admin).await?,
         EdgeCommand::List { admin } => {
             let listed =
                 admin.call(async |core| core.list_edges(ListEdgesRequest {}).await).await?;
@@ -71,13 +89,62 @@ pub(crate) async fn run(command: EdgeCommand) -> Result<()> {
     Ok(())
 }
 
+async fn change_scope(edge: String, changes: ScopeArgs, admin: AdminArgs) -> Result<()> {
+    let listed = admin.call(async |core| core.list_edges(ListEdgesRequest {}).await).await?;
+    let is_meant = |known: &EdgeStatus| {
+        [&known.name, known.name.trim_start_matches("edge/")].contains(&&*edge)
+    };
+    let known = listed.edges.into_iter().find(is_meant);
+    let EdgeStatus { name, region, mut scope, .. } = known
+        .with_context(|| format!("there is no edge {edge:?}: see 'tributary ctl edge list'"))?;
+    // The first scope of an edge keeps it in its region.
+    let present = read_scope(scope.as_ref()).unwrap_or_else(|| EdgeScope {
+        labels: (!region.is_empty())
+            .then(|| (EdgeScope::REGION.into(), region))
+            .into_iter()
+            .collect(),
+        ..EdgeScope::default()
+    });
+    let mut behind = Vec::new();
+    if let Some(wanted) = changes.applied_to(present) {
+        scope = wanted.to_field();
+        let request = SetEdgeScopeRequest { edge, scope: scope.clone() };
+        behind = admin.call(async |core| core.set_edge_scope(request).await).await?.behind;
+    }
+    if admin.output == Output::Json {
+        print_json(
+            &json!({ "name": name, "scope": scope.as_ref().map(scope_to_json), "behind": behind }),
+        );
+        return Ok(());
+    }
+    let rate =
+        scope.as_ref().map(|scope| format!("; up to {} a second", Size::bytes(scope.max_rate)));
+    println!("{name}: {}{}", describe(scope.as_ref()), rate.unwrap_or_default());
+    if behind.contains(&name) {
+        eprintln!(
+            "The edge does not know this scope yet. What it accepts outside it will be dropped, and recorded as a loss."
+        );
+    }
+    Ok(())
+}
+
 fn print_edges(edges: &[EdgeStatus], output: Output) {
     if output == Output::Json {
         return print_json(&json!(Vec::from_iter(edges.iter().map(edge_to_json))));
     }
-    let header =
-        ["NAME", "REGION", "STATE", "LINK", "SENT", "COMPLETE UP TO", "BACKLOG", "API KEYS", "ID"]
-            .map(str::to_owned);
+    let header = [
+        "NAME",
+        "REGION",
+        "STATE",
+        "LINK",
+        "SENT",
+        "COMPLETE UP TO",
+        "BACKLOG",
+        "API KEYS",
+        "ID",
+        "SCOPE",
+    ]
+    .map(str::to_owned);
     let row = |edge: &EdgeStatus| {
         let state = match (edge.is_connected, edge.reported_ms) {
             _ if edge.signed_off_ms.is_some() => format!("signed off {}", age(edge.signed_off_ms)),
@@ -107,6 +174,7 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
             in_kib(edge.waiting_bytes) + &outlook,
             if edge.is_lagging { "lagging" } else { "caught up" }.into(),
             id,
+            describe(edge.scope.as_ref()),
         ]
     };
     print!("{}", table([header].into_iter().chain(edges.iter().map(row)).collect()));

@@ -5,6 +5,7 @@ pub(crate) mod clock;
 pub(crate) mod cores;
 pub(crate) mod edges;
 pub(crate) mod losses;
+mod scopes;
 pub(crate) mod settings;
 pub(crate) mod shards;
 pub(crate) mod status;

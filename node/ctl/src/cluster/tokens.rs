@@ -6,14 +6,17 @@ use std::path::PathBuf;
 use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
 use serde_json::json;
+use tributary_access::stored::Field;
 use tributary_access::{Fingerprint, new_secret};
+use tributary_admin_proto::json::scope_to_json;
 use tributary_admin_proto::{
     CreateTokenRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive, TokenInfo,
 };
 use tributary_client::SCRIPT_PATH;
 use tributary_identity::{JoinToken, Role};
-use tributary_model::Duration;
+use tributary_model::{Duration, EdgeScope};
 
+use super::scopes::describe;
 use crate::client::{AdminArgs, Output, print_json, write_secret};
 use crate::table::{after, expiry, table};
 
@@ -58,7 +61,12 @@ pub enum TokenCommand {
 
 impl TokenArgs {
     /// `location` is the region of an edge, or the zone of a core.
-    pub(crate) async fn create(self, role: Role, location: String) -> Result<()> {
+    pub(crate) async fn create(
+        self,
+        role: Role,
+        location: String,
+        scope: Option<EdgeScope>,
+    ) -> Result<()> {
         let TokenArgs { hosts, name, ttl, uses, join, token_file, admin } = self;
         let listen = match &hosts[..] {
             [] if location == "*" => " --region REGION --host HOST --listen 0.0.0.0",
@@ -77,6 +85,7 @@ impl TokenArgs {
             uses_left: uses,
             expires_ms: after(ttl),
             id: String::new(),
+            scope: scope.to_field(),
         };
         let request =
             CreateTokenRequest { sha256: Fingerprint::of(&secret).to_string(), token: Some(info) };
@@ -146,12 +155,12 @@ pub(crate) async fn run(command: TokenCommand) -> Result<()> {
     if admin.output == Output::Json {
         let to_json = |token: &TokenInfo| {
             let TokenInfo { id, name, location, hosts, uses_left, expires_ms, .. } = token;
-            json!({ "id": id, "role": role(token), "name": name, "location": location, "hosts": hosts, "uses_left": uses_left, "expires_ms": expires_ms })
+            json!({ "id": id, "role": role(token), "name": name, "location": location, "hosts": hosts, "uses_left": uses_left, "expires_ms": expires_ms, "scope": token.scope.as_ref().map(scope_to_json) })
         };
         print_json(&tokens.iter().map(to_json).collect());
         return Ok(());
     }
-    let header = ["ID", "ROLE", "NAME", "REGION OR ZONE", "HOSTS", "USES LEFT", "EXPIRES"]
+    let header = ["ID", "ROLE", "NAME", "REGION OR ZONE", "HOSTS", "USES LEFT", "EXPIRES", "SCOPE"]
         .map(str::to_owned);
     let row = |token: TokenInfo| {
         let role = role(&token).to_owned();
@@ -163,6 +172,7 @@ pub(crate) async fn run(command: TokenCommand) -> Result<()> {
             token.hosts.join(","),
             token.uses_left.to_string(),
             expiry(Some(token.expires_ms)),
+            if token.is_for_cores { "-".into() } else { describe(token.scope.as_ref()) },
         ]
     };
     print!("{}", table([header].into_iter().chain(tokens.into_iter().map(row)).collect()));

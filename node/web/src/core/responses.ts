@@ -135,11 +135,25 @@ clock_offset_ms: number | null,
 /**
  * It is null for an edge of release 0.1.0, and for the edge of a core.
  */
-link: EdgeLinkSummary | null, };
+link: EdgeLinkSummary | null,
+/**
+ * It is null for an edge that has joined before format level 2, and has not got one since.
+ */
+scope: ScopeSummary | null, };
 
 export type LossSummary = { id: number, from_ms: number | null, to_ms: number, text: string, shards: Array<number>, edges: Array<string>, acknowledged: boolean, };
 
 export type ReplicaSummary = { node: string, name: string, entries: number, current: boolean, failure: string | null, };
+
+export type ScopeSummary = {
+/**
+ * It is null for all tenants.
+ */
+tenants: Array<string> | null, labels: { [key in string]: string },
+/**
+ * In bytes per second.
+ */
+max_rate: number, };
 
 export type ShardSummary = { shard: number, leader: string | null, entries: number, complete_to_ms: number | null, failure: string | null, shortage: string | null,
 /**

@@ -108,7 +108,9 @@ impl SpanSeries {
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
         let now_ms = self.clock.now_ms();
-        let awaited = AwaitedData::new(selection.end, now_ms, (self.options.not_awaited)());
+        let mut not_awaited = (self.options.outside_scope)(&selection.tenant);
+        not_awaited.extend((self.options.not_awaited)());
+        let awaited = AwaitedData::new(selection.end, now_ms, not_awaited);
         let mut shards = self.open_shards_for(selection, awaited).await?;
         let lag = Lag::of(shards.completeness(), selection, now_ms, &self.options);
         shards.complete_to = lag.complete_to;
@@ -126,7 +128,11 @@ impl SpanSeries {
         if let Some(problem) = shards.warnings.first().filter(|_| self.options.needs_all_shards) {
             return Err(SourceError::Store(problem.clone()));
         }
-        shards.warnings.extend((self.options.losses)(selection.start, selection.end));
+        shards.warnings.extend((self.options.losses)(
+            &selection.tenant,
+            selection.start,
+            selection.end,
+        ));
         Ok(shards)
     }
 

@@ -95,7 +95,7 @@ impl RuleFill<'_> {
             if context.rules.catalogue().get(&scheduled.key).is_none() {
                 return Err(Failure::GroupDeleted);
             }
-            let freshness = context.freshness().await;
+            let freshness = context.freshness().await.for_tenant(&scheduled.tenant);
             let absent = Absent::at(
                 &Waiting {
                     time_ms,

@@ -12,7 +12,7 @@ use tributary_incidents::{Present, Priority, Progress, Reader, STEP_MS, Watcher}
 use tributary_metadata::DocumentChanges;
 use tributary_model::{SeriesKind, Tenant};
 use tributary_query::source::SourceError;
-use tributary_query::span_series::{EdgeWatermark, Freshness};
+use tributary_query::span_series::EdgeWatermark;
 use tributary_runtime::poll_off_runtime;
 
 use super::alerts::{alert_labels, is_due, notification};
@@ -137,7 +137,7 @@ impl IncidentTask {
         let metadata = self.context.rules.cluster.metadata();
         self.has_all_shards = freshness.has_all_shards;
         let is_read = freshness.has_all_shards || !freshness.edges.is_empty();
-        let mut freshness = Freshness::clone(&freshness);
+        let mut freshness = freshness.for_tenant(&self.tenant);
         let has_spans = |edge: &EdgeWatermark| {
             edge.feed.series(&self.tenant, SeriesKind::Spans).next().is_some()
         };
@@ -145,7 +145,9 @@ impl IncidentTask {
         let edges =
             edges.filter(|edge| Delay::of(edge, &freshness) == Delay::OnTime || has_spans(edge));
         freshness.edges = edges.collect();
-        is_read.then(|| present(&freshness, &metadata.edges, self.context.now_ms()))
+        let mut members = metadata.edges.clone();
+        members.retain(|_, edge| metadata.may_feed(edge, &self.tenant));
+        is_read.then(|| present(&freshness, &members, self.context.now_ms()))
     }
 
     /// The work that waits, the most important first, each with the time from which on it is due.

@@ -77,7 +77,7 @@ fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -
         ("summary", format!("No data has arrived from {edge_names} since {since}.")),
         (
             "description",
-            "The cores do not watch its services and jobs: their alerts neither fire nor resolve. \
+            "The cores see no new failure of its services and jobs, and no recovery. \
              When the data arrives, the rules are evaluated again for this period."
                 .into(),
         ),

@@ -104,7 +104,7 @@ impl TargetTask {
     async fn complete_until(&self) -> Option<(i64, BTreeSet<EdgeId>)> {
         let context = &self.context;
         let target = &self.sender.target;
-        let freshness = context.freshness().await;
+        let freshness = context.freshness().await.for_tenant(&target.tenant);
         if !freshness.has_all_shards {
             self.sender.report_failure("some shards cannot be read");
             return None;

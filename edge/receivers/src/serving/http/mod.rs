@@ -103,7 +103,8 @@ async fn answer_remote_write(
     body: Body,
 ) -> Response<Bytes> {
     let authorized = if head.method == Method::POST {
-        service.export_handler.authorize(&head.headers)
+        let checked = service.check_origin(&head.headers).map_err(RejectReason::from);
+        checked.and_then(|()| service.export_handler.authorize(&head.headers))
     } else {
         Err(RejectReason::Method)
     };
@@ -146,6 +147,7 @@ async fn receive(
     if head.method != Method::POST {
         return Err(RejectReason::Method);
     }
+    service.check_origin(&head.headers)?;
     let admission = service.export_handler.admit(signal, &head.headers)?;
     let encoding = encoding.ok_or(RejectReason::ContentType(SUPPORTED_CONTENT_TYPES))?;
     let coding = Coding::from_http_headers(&head.headers)?;

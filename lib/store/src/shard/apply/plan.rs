@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_model::{Limit, MAX_AHEAD_MS, Tenant, decode_exemplars};
+use tributary_model::{Limit, MAX_AHEAD_MS, Tenant, decode_exemplars, is_filtered};
 use tributary_proto::{
     Ack, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
@@ -146,8 +146,9 @@ impl StateChange {
         batch.set_until(context.applied);
         self.batches.extend((!batch.is_empty()).then_some(batch));
         self.producers.insert(producer, next);
-        let is_skipped = context.is_skipped && matches!(message, ProducerMessage::Batch(_));
-        if is_skipped || self.dropped_samples() > dropped_before {
+        let lacks_rows = matches!(message, ProducerMessage::Batch(batch)
+            if context.is_skipped || is_filtered(&batch.payload));
+        if lacks_rows || self.dropped_samples() > dropped_before {
             Ok(Ack::AppliedInPart)
         } else {
             Ok(Ack::Applied)
@@ -369,7 +370,7 @@ impl StateChange {
         }
         // Equal deltas always have equal bytes, so the digest of the bytes identifies the content.
         let digest = Digest(xxh3_128(&batch.payload));
-        if digest != batch.digest {
+        if digest != batch.digest && !is_filtered(&batch.payload) {
             return Err(format!(
                 "the batch states digest {}, but its content has {digest}",
                 batch.digest

@@ -29,12 +29,19 @@ pub(crate) fn pending_by_day<'a>(
 
 /// Returns the rows of an index part for entries of one kind.
 pub(crate) fn index_rows(entries: &[IndexEntry<'_>]) -> Vec<Vec<u8>> {
+    rows_of_definitions(entries.iter().map(|entry| (entry.definition(), entry.definition)))
+}
+
+/// Returns the rows of an index part for definitions of one kind, each with its encoding.
+pub(crate) fn rows_of_definitions<'a>(
+    definitions: impl Iterator<Item = (Definition, &'a [u8])>,
+) -> Vec<Vec<u8>> {
     let mut groups = Vec::new();
     let mut series = Vec::new();
-    for entry in entries {
-        match entry.definition() {
-            Definition::Group(id, group) => groups.push((id.0, entry.definition, group)),
-            Definition::Series(id, labels) => series.push((id.0, entry.definition, labels)),
+    for (definition, encoded) in definitions {
+        match definition {
+            Definition::Group(id, group) => groups.push((id.0, encoded, group)),
+            Definition::Series(id, labels) => series.push((id.0, encoded, labels)),
         }
     }
     if groups.is_empty() {

@@ -17,7 +17,7 @@
 //!
 //! The data of an **expired** series (`is_expired_series`) is hidden in the same way, but counters
 //! do not include it any more. None of it is retained, so the tombstone itself is removed once no
-//! run contains such data.
+//! run contains such data. The deletion of a tenant **erases** its counters too.
 
 use tributary_model::{Exemplars, Point, Tenant, WindowEnd};
 
@@ -142,9 +142,9 @@ impl SeriesTombstones<'_> {
         self.tombstones.iter().any(|tombstone| tombstone.affects(version, range))
     }
 
-    /// Whether the series has expired since it had the data in a run.
+    /// Whether the series has expired or was erased since it had the data in a run.
     pub(crate) fn have_expired(&self, run: &Run) -> bool {
-        let mut expired = self.tombstones.iter().filter(|tombstone| tombstone.is_expired_series);
+        let mut expired = self.tombstones.iter().filter(|tombstone| tombstone.erases());
         expired.any(|tombstone| tombstone.affects(WriteVersion::Run(run.version), run.period()))
     }
 
@@ -183,6 +183,11 @@ impl Tombstone {
             WriteVersion::Entry(entries) => entries < self.at,
             WriteVersion::Run(version) => self.commit.is_none_or(|commit| version < commit),
         }
+    }
+
+    /// Whether counters no longer include the data.
+    fn erases(&self) -> bool {
+        self.is_expired_series || self.delete.id.erases()
     }
 
     fn affects(&self, version: WriteVersion, range: TimeRange) -> bool {
@@ -227,7 +232,7 @@ impl Tombstone {
 
     fn hide(&self, block: &mut Block) {
         let range = self.delete.range;
-        if self.is_expired_series {
+        if self.erases() {
             for windows in [&mut block.visible, &mut block.hidden] {
                 windows.move_to(&mut Windows::default(), |window| window.end.0 <= range.to_ms);
             }

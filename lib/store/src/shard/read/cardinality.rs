@@ -1,14 +1,18 @@
 //! Cardinality statistics of a tenant's groups and series, for a status page. They come from the
 //! index of the last day with data, and from the index entries in the head.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use tributary_model::Tenant;
+use tributary_model::codec::Reader;
+use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};
 use tributary_runtime::off_runtime;
 
-use crate::family;
+use crate::definition::Definition;
+use crate::family::{self, Day};
 use crate::index::{self, Directory, largest};
 use crate::run::{Content, Run, SeriesKind};
-use crate::shard::model::index_part::{index_rows, pending_by_day};
+use crate::shard::model::index_part::{index_rows, pending_by_day, rows_of_definitions};
 use crate::shard::model::view::View;
 
 /// The number of a tenant's groups and series, and their most frequent values.
@@ -68,12 +72,20 @@ impl View {
         };
         let parts = self.catalogue.parts_of(tenant, of, &(day..=day));
         let mut values = Vec::<Vec<Bytes>>::new();
-        for part in parts {
-            let rows = self.snapshot.scan(part.rows().family(), vec![part.rows().all()]).await?;
-            values.push(rows.into_iter().flatten().map(|(_, value)| value).collect());
-        }
-        if let Some(entries) = pending.get(&(of, day)) {
-            values.push(off_runtime(|| index_rows(entries)).into_iter().map(Bytes::from).collect());
+        let deleted = self.deleted_on(tenant, of, day).await?;
+        if deleted.is_empty() {
+            for part in parts {
+                let rows =
+                    self.snapshot.scan(part.rows().family(), vec![part.rows().all()]).await?;
+                values.push(rows.into_iter().flatten().map(|(_, value)| value).collect());
+            }
+            let rows = pending.get(&(of, day)).map(|entries| off_runtime(|| index_rows(entries)));
+            values.extend(rows.map(|rows| rows.into_iter().map(Bytes::from).collect()));
+        } else {
+            let Some(rows) = self.index_without(tenant, of, day, &deleted).await? else {
+                return Ok(Members::default());
+            };
+            values.push(rows.into_iter().map(Bytes::from).collect());
         }
         // Merge the parts first: a group or series that is in several of them counts once.
         let read = || {
@@ -91,5 +103,32 @@ impl View {
         };
         let key = parts.last().map(|part| part.rows().index_row(0)).unwrap_or_default();
         off_runtime(read).map_err(|damage| self.damaged(family::RECENT, &key, damage))
+    }
+
+    /// Builds the index of a day without some groups or series, since a delete leaves it as it is.
+    /// Returns `None` if nothing remains.
+    async fn index_without(
+        &self,
+        tenant: &Tenant,
+        of: SeriesKind,
+        day: Day,
+        deleted: &BTreeSet<u128>,
+    ) -> tributary_disk::Result<Option<Vec<Vec<u8>>>> {
+        let mut kept = Vec::new();
+        let visit = &mut |id, encoded: &[u8]| {
+            if !deleted.contains(&id) {
+                let r = &mut Reader::new(encoded);
+                let definition = match of {
+                    SeriesKind::Series => Definition::Series(SeriesId(id), Labels::decode(r)?),
+                    _ => Definition::Group(GroupId(id), Group::decode(r)?.into()),
+                };
+                kept.push((definition, encoded.to_vec()));
+            }
+            Ok(())
+        };
+        self.visit_day(tenant, of, day, visit).await?;
+        let definitions =
+            kept.iter().map(|(definition, encoded)| (definition.clone(), &encoded[..]));
+        Ok((!kept.is_empty()).then(|| off_runtime(|| rows_of_definitions(definitions))))
     }
 }

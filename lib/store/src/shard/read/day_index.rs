@@ -15,8 +15,8 @@ use crate::shard::model::view::View;
 /// The number of member rows that are read together. They mostly have about 10 KiB each.
 const ROWS_PER_READ: u32 = 32;
 
-/// Takes an encoded `Group`, or the encoded `Labels` of a series.
-type Visitor<'a> = &'a mut (dyn FnMut(&[u8]) -> Result<(), DecodeError> + Send);
+/// Takes an id with its encoded `Group`, or with the encoded `Labels` of its series.
+type Visitor<'a> = &'a mut (dyn FnMut(u128, &[u8]) -> Result<(), DecodeError> + Send);
 
 impl View {
     /// Visits each group once that has data on the day of `day_ms`, apart from aggregates.
@@ -26,7 +26,7 @@ impl View {
         day_ms: i64,
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
-        self.visit_day(tenant, SeriesKind::Groups, Day::of(day_ms), visit).await
+        self.visit_with_data(tenant, SeriesKind::Groups, Day::of(day_ms), visit).await
     }
 
     /// Visits each stored series once that has samples on the day of `day_ms`.
@@ -36,11 +36,37 @@ impl View {
         day_ms: i64,
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
-        self.visit_day(tenant, SeriesKind::Series, Day::of(day_ms), visit).await
+        self.visit_with_data(tenant, SeriesKind::Series, Day::of(day_ms), visit).await
+    }
+
+    /// Visits the groups or the stored series in the index of a day, also those that were deleted.
+    pub async fn visit_index_of_day(
+        &self,
+        tenant: &Tenant,
+        day_ms: i64,
+        wants_groups: bool,
+        visit: Visitor<'_>,
+    ) -> tributary_disk::Result<()> {
+        let kind = if wants_groups { SeriesKind::Groups } else { SeriesKind::Series };
+        self.visit_day(tenant, kind, Day::of(day_ms), visit).await
+    }
+
+    async fn visit_with_data(
+        &self,
+        tenant: &Tenant,
+        kind: SeriesKind,
+        day: Day,
+        visit: Visitor<'_>,
+    ) -> tributary_disk::Result<()> {
+        let deleted = self.deleted_on(tenant, kind, day).await?;
+        let visit = &mut |id, encoded: &[u8]| {
+            if deleted.contains(&id) { Ok(()) } else { visit(id, encoded) }
+        };
+        self.visit_day(tenant, kind, day, visit).await
     }
 
     /// The rows bypass the index cache, where they would displace those that queries need.
-    async fn visit_day(
+    pub(super) async fn visit_day(
         &self,
         tenant: &Tenant,
         kind: SeriesKind,
@@ -48,8 +74,9 @@ impl View {
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
         let mut seen = HashSet::new();
-        let mut visit_once =
-            |id: u128, encoded: &[u8]| if seen.insert(id as u64) { visit(encoded) } else { Ok(()) };
+        let mut visit_once = |id: u128, encoded: &[u8]| {
+            if seen.insert(id as u64) { visit(id, encoded) } else { Ok(()) }
+        };
         let parts = Vec::from_iter(self.catalogue.parts_of(tenant, kind, &(day..=day)));
         for (part, directory) in parts.iter().zip(self.directories(&parts).await?) {
             let all = directory.member_rows();

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tributary_model::{Delta, GroupId, Layout, SeriesId, WindowEnd};
+use tributary_model::{Delta, GroupId, Layout, SeriesId, Tenant, WindowEnd};
 
-use super::request::{ListedData, ListingRequest};
 use crate::delete::{DeleteCommand, TimeRange};
 use crate::family::{DAY_MS, Day};
+use crate::run::SeriesKind;
 use crate::shard::model::view::View;
 use crate::shard::read::windows::{WindowRequest, WindowVisitor};
 
@@ -22,7 +22,9 @@ const SLICE_GROWTH: i64 = 16;
 /// The deletes that match groups or series of the listed kind in a shard.
 pub(super) struct ListedDeletes<'a> {
     view: &'a View,
-    request: ListingRequest<'a>,
+    tenant: &'a Tenant,
+    /// The range that the client has asked for.
+    requested: TimeRange,
     /// The range whose days are listed.
     data_range: TimeRange,
     deletes: Vec<&'a DeleteCommand>,
@@ -30,15 +32,21 @@ pub(super) struct ListedDeletes<'a> {
 }
 
 impl<'a> ListedDeletes<'a> {
-    pub(super) fn new(view: &'a View, request: ListingRequest<'a>, data_range: TimeRange) -> Self {
-        let is_of_series = matches!(request.data, ListedData::StoredSeries);
+    pub(super) fn new(
+        view: &'a View,
+        tenant: &'a Tenant,
+        kind: SeriesKind,
+        requested: TimeRange,
+        data_range: TimeRange,
+    ) -> Self {
+        let is_of_series = kind == SeriesKind::Series;
         let is_listed = |delete: &&DeleteCommand| {
             let ids = if is_of_series { delete.series.len() } else { delete.groups.len() };
-            delete.tenant == *request.tenant && ids > 0
+            delete.tenant == *tenant && ids > 0
         };
         let tombstones = view.deletes.iter().filter(|tombstone| !tombstone.is_expired_series);
         let deletes = tombstones.map(|tombstone| &*tombstone.delete).filter(is_listed).collect();
-        ListedDeletes { view, request, data_range, deletes, is_of_series }
+        ListedDeletes { view, tenant, requested, data_range, deletes, is_of_series }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -90,7 +98,7 @@ impl<'a> ListedDeletes<'a> {
         from_ms: i64,
         to_ms: i64,
     ) -> tributary_disk::Result<Vec<bool>> {
-        let tenant = self.request.tenant;
+        let tenant = self.tenant;
         if self.is_of_series {
             let ids = Vec::from_iter(ids.iter().copied().map(SeriesId));
             let samples = self.view.samples(tenant, &ids, from_ms, to_ms).await?;
@@ -106,7 +114,7 @@ impl<'a> ListedDeletes<'a> {
             cuts_ms: None,
         };
         let mut search =
-            WindowSearch { requested: self.request.range, is_covered: false, found: Vec::new() };
+            WindowSearch { requested: self.requested, is_covered: false, found: Vec::new() };
         self.view.read_windows(tenant, &ids, &windows, &mut search).await?;
         Ok(search.found)
     }
@@ -114,7 +122,29 @@ impl<'a> ListedDeletes<'a> {
     fn affects(&self, delete: &DeleteCommand, day: Day) -> bool {
         let day_ms = i64::from(day.0) * DAY_MS;
         let overlaps = delete.range.from_ms < day_ms + DAY_MS && day_ms < delete.range.to_ms;
-        overlaps || covers(delete.range, self.request.range)
+        overlaps || covers(delete.range, self.requested)
+    }
+}
+
+impl View {
+    /// The groups or series in the index of a day that have no data left on that day.
+    pub(in crate::shard::read) async fn deleted_on(
+        &self,
+        tenant: &Tenant,
+        kind: SeriesKind,
+        day: Day,
+    ) -> tributary_disk::Result<BTreeSet<u128>> {
+        let range = TimeRange { from_ms: day.start_ms(), to_ms: day.start_ms() + DAY_MS };
+        let listed = ListedDeletes::new(self, tenant, kind, range, range);
+        let mut ids = BTreeSet::new();
+        for delete in listed.deletes.iter().filter(|delete| listed.affects(delete, day)) {
+            if listed.is_of_series {
+                ids.extend(delete.series.iter().map(|id| id.0));
+            } else {
+                ids.extend(delete.groups.iter().map(|id| id.0));
+            }
+        }
+        Ok(&ids - &listed.with_data(ids.iter().copied().collect()).await?)
     }
 }
 

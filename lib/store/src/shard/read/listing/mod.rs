@@ -152,7 +152,7 @@ impl<'a> ShardSearch<'a> {
         let days =
             view.retained_days(tenant, data.kind(), (data_range.from_ms, data_range.to_ms))?;
         let position = IndexPosition::default();
-        let deletes = ListedDeletes::new(view, request, data_range);
+        let deletes = ListedDeletes::new(view, tenant, data.kind(), request.range, data_range);
         let listed = ListedShard { dir: Arc::downgrade(&view.dir), days, position };
         Some((ShardSearch { view, deletes }, listed))
     }

@@ -1,0 +1,373 @@
+//! Removes the rows outside an edge's scope from its messages, before they enter a Raft log
+//! (decision 0113).
+//!
+//! A reference or an exemplar has only an id. A core remembers the ids of the rows that it has seen
+//! with their labels, and asks the shard's leader for the labels of all others.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::warn;
+use tributary_identity::is_on_loopback;
+use tributary_link::pki::PeerName;
+use tributary_metadata::{ClusterMetadata, DataLoss, LossCause};
+use tributary_model::codec::DecodeError;
+use tributary_model::{
+    Delta, Limit, RowCheck, Section, Tenant, day_of, decode_exemplars, encode_exemplars,
+    filter_batch, sections,
+};
+use tributary_proto::link::{CheckIds, CheckedIds, IdsOfDay};
+use tributary_proto::{DeltaBatch, ProducerMessage, ProposeError, ShardId};
+use tributary_raft::{Cluster, ReplicationError};
+use tributary_runtime::{DAY_MS, off_runtime_if_large};
+use tributary_store::DeleteRequest;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
+
+use super::throttle::Throttle;
+
+/// The ids of one edge in each of two generations, which then take 36 MiB each. Further ids displace
+/// no others, since an edge sends its series in cycles.
+const MAX_IDS: usize = 3_600_000;
+const GENERATION: Duration = Duration::from_secs(3600);
+/// The tenants and days in one `CheckIds`.
+const DAYS_PER_REQUEST: usize = 256;
+/// What a day and an entry of the index count in the rate of a scope if they are read, in bytes.
+const DAY_BYTES: usize = 4 << 10;
+const ENTRY_BYTES: u64 = 64;
+
+/// Ids by their tenant, their day, and whether they are those of groups.
+type IdsByDay = BTreeMap<(Tenant, i64, bool), BTreeSet<u128>>;
+
+/// Hashes of the ids that are known to be in the scope of one edge. Forgetting one is always safe.
+pub(super) struct KnownIds {
+    /// It is secret, so that an edge cannot make two ids collide.
+    seed: u64,
+    recent: HashSet<u64>,
+    earlier: HashSet<u64>,
+    recent_since: Instant,
+}
+
+pub(super) struct RowFilter<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) edge: &'a PeerName,
+    pub(super) check: RowCheck<'a>,
+    pub(super) known: &'a Mutex<KnownIds>,
+    pub(super) throttle: &'a Throttle,
+    pub(super) shard: ShardId,
+}
+
+/// What a first pass over a batch has found.
+#[derive(Default)]
+struct Findings {
+    has_foreign_rows: bool,
+    unknown: IdsByDay,
+}
+
+/// The check for an edge that has a scope.
+pub(super) fn row_check<'a>(
+    metadata: &'a ClusterMetadata,
+    edge: &'a PeerName,
+) -> Option<RowCheck<'a>> {
+    let scope = metadata.registrations.scope_of(edge)?;
+    let is_on_loopback =
+        metadata.membership.cores.values().all(|core| is_on_loopback(&core.address));
+    Some(RowCheck { scope, edge: edge.short(), is_on_loopback })
+}
+
+impl RowFilter<'_> {
+    pub(super) async fn apply(&self, message: &mut ProducerMessage) -> Result<(), ProposeError> {
+        Limit::BATCH_BYTES.check(message.payload_bytes()).map_err(|error| self.malformed(error))?;
+        match message {
+            ProducerMessage::Batch(batch) => self.filter_rows(batch).await,
+            ProducerMessage::Exemplars { payload, .. } => self.filter_exemplars(payload).await,
+            ProducerMessage::Watermark { .. }
+            | ProducerMessage::Gap { .. }
+            | ProducerMessage::Close { .. } => Ok(()),
+        }
+    }
+
+    async fn filter_rows(&self, batch: &mut DeltaBatch) -> Result<(), ProposeError> {
+        let bytes = batch.payload.len();
+        let found = off_runtime_if_large(bytes, || self.examine(&batch.payload));
+        let Findings { has_foreign_rows, unknown } =
+            found.map_err(|error| self.malformed(error))?;
+        let foreign = self.foreign_ids(unknown).await?;
+        if !has_foreign_rows && foreign.is_empty() {
+            return Ok(());
+        }
+        // The shard cannot check the digest of a filtered batch.
+        if xxh3_128(&batch.payload) != batch.digest.0 {
+            return Err(self.malformed("the batch does not have the digest that it states"));
+        }
+        let mut tenants = BTreeSet::new();
+        let mut from_ms = self.cluster.now_ms();
+        let keep = |tenant: &Tenant, row: &Section<'_>| {
+            let is_kept = match *row {
+                Section::Series { id, labels: None, .. } => {
+                    !foreign.contains(&(tenant.clone(), id.0))
+                }
+                _ => self.allows(tenant, row),
+            };
+            if !is_kept {
+                tenants.insert(tenant.clone());
+                from_ms = from_ms.min(first_time_ms(row));
+            }
+            is_kept
+        };
+        let filtered = off_runtime_if_large(bytes, || filter_batch(&batch.payload, keep));
+        batch.payload = filtered.map_err(|error| self.malformed(error))?.into();
+        self.record(from_ms, tenants).await
+    }
+
+    /// Exemplars add nothing to the counters, so those that are dropped are no loss.
+    async fn filter_exemplars(&self, payload: &mut Bytes) -> Result<(), ProposeError> {
+        let decoded = off_runtime_if_large(payload.len(), || decode_exemplars(payload));
+        let mut exemplars = decoded.map_err(|error| self.malformed(error))?;
+        let tenants = exemplars.len();
+        exemplars.retain(|tenant, _| self.check.scope.has_tenant(tenant.as_str()));
+        let mut unknown = IdsByDay::new();
+        for (tenant, by_group) in exemplars.iter().filter(|(of, _)| !self.check.allows_all_of(of)) {
+            let mut known = self.known.lock();
+            let seed = self.seed(&known, tenant, true);
+            for (id, of_group) in by_group.iter().filter(|(id, _)| !known.contains(seed, id.0)) {
+                let day = of_group.iter().next().map_or(0, |(minute_ms, _)| day_of(minute_ms));
+                unknown.entry((tenant.clone(), day, true)).or_default().insert(id.0);
+            }
+        }
+        let foreign = self.foreign_ids(unknown).await?;
+        if exemplars.len() < tenants || !foreign.is_empty() {
+            for (tenant, by_group) in &mut exemplars {
+                by_group.retain(|id, _| !foreign.contains(&(tenant.clone(), id.0)));
+            }
+            *payload = encode_exemplars(&exemplars).into();
+        }
+        Ok(())
+    }
+
+    /// Checks the rows that have labels, and remembers their ids.
+    fn examine(&self, batch: &[u8]) -> Result<Findings, DecodeError> {
+        let mut findings = Findings::default();
+        let mut tenant = Tenant::default();
+        let mut is_allowed = false;
+        let mut seeds = [0; 2];
+        sections(batch, |section| {
+            match section {
+                Section::Tenant(next) => {
+                    is_allowed = self.check.allows_all_of(&next);
+                    let known = self.known.lock();
+                    seeds = [false, true].map(|are_groups| self.seed(&known, &next, are_groups));
+                    tenant = next;
+                }
+                _ if is_allowed => {}
+                Section::Layout(..) => {}
+                Section::Series { id, labels: None, points } => {
+                    if !self.known.lock().contains(seeds[0], id.0) {
+                        let key = (tenant.clone(), day_of(points[0].0), false);
+                        findings.unknown.entry(key).or_default().insert(id.0);
+                    }
+                }
+                _ if !self.allows(&tenant, &section) => findings.has_foreign_rows = true,
+                Section::Series { id, .. } => self.known.lock().insert(seeds[0], id.0),
+                Section::Group { id, .. } => self.known.lock().insert(seeds[1], id.0),
+            }
+            Ok(())
+        })?;
+        Ok(findings)
+    }
+
+    fn allows(&self, tenant: &Tenant, row: &Section<'_>) -> bool {
+        match *row {
+            Section::Group { definition, .. } => self.check.allows_group(tenant, definition),
+            Section::Series { labels: Some(labels), .. } => {
+                self.check.allows_series(tenant, labels)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns those ids that the shard does not have with labels in the scope.
+    async fn foreign_ids(
+        &self,
+        mut unknown: IdsByDay,
+    ) -> Result<BTreeSet<(Tenant, u128)>, ProposeError> {
+        // No labels could bring the rows of other tenants into the scope.
+        let may_be_own = |tenant: &Tenant| {
+            self.check.scope.has_tenant(tenant.as_str())
+                || tenant.is_system()
+                || (tenant.is_built_in() && self.check.is_on_loopback)
+        };
+        let mut asked = Vec::from_iter(unknown.iter_mut().filter(|((of, ..), _)| may_be_own(of)));
+        for chunk in asked.chunks_mut(DAYS_PER_REQUEST) {
+            let admitted =
+                self.throttle.admit_bytes(self.check.scope.max_rate, chunk.len() * DAY_BYTES);
+            admitted.await.map_err(|error| self.unavailable(error))?;
+            let days = chunk.iter().map(|((tenant, day, are_groups), ids)| IdsOfDay {
+                tenant: tenant.to_string(),
+                day_ms: day.saturating_mul(DAY_MS).saturating_add(DAY_MS / 2),
+                are_groups: *are_groups,
+                ids: ids.iter().flat_map(|id| id.to_be_bytes()).collect(),
+            });
+            let request = CheckIds {
+                shard: self.shard.0.into(),
+                edge: self.edge.to_string(),
+                days: days.collect(),
+            };
+            let lookup = self.throttle.begin_lookup(self.check.scope.max_rate).await;
+            let checked = match self.cluster.leader(self.shard) {
+                Some(leader) if leader != self.cluster.id() => {
+                    self.cluster.ask(leader, request).await
+                }
+                _ => check_ids(self.cluster, request).await,
+            };
+            let CheckedIds { days, visited } = checked.map_err(|error| self.unavailable(error))?;
+            lookup.finish(visited * ENTRY_BYTES);
+            let mut known = self.known.lock();
+            for (((tenant, _, are_groups), ids), own) in chunk.iter_mut().zip(days) {
+                let seed = self.seed(&known, tenant, *are_groups);
+                ids_in(&own.ids).filter(|id| ids.remove(id)).for_each(|id| known.insert(seed, id));
+            }
+        }
+        let with_tenant = |((tenant, ..), ids): ((Tenant, _, _), BTreeSet<u128>)| {
+            ids.into_iter().map(move |id| (tenant.clone(), id))
+        };
+        Ok(unknown.into_iter().flat_map(with_tenant).collect())
+    }
+
+    /// Records the loss before the shard goes on without the rows. Only tenants in the scope are warned
+    /// of it, or the edge could put a warning on the queries of any tenant.
+    async fn record(
+        &self,
+        from_ms: i64,
+        mut tenants: BTreeSet<Tenant>,
+    ) -> Result<(), ProposeError> {
+        let metadata = self.cluster.metadata();
+        let log = metadata.delete_log();
+        let deletes = log.kept().iter().filter_map(|encoded| DeleteRequest::decode(encoded).ok());
+        // What was on its way when its tenant was deleted is no loss.
+        for delete in deletes.filter(|delete| delete.id.erases()) {
+            if !metadata.tenant_registry.has_tenant(&delete.tenant) {
+                tenants.remove(&delete.tenant);
+            }
+        }
+        if tenants.is_empty() {
+            return Ok(());
+        }
+        let scope = self.check.scope;
+        let lacks_labels = tenants.iter().any(|tenant| scope.has_tenant(tenant.as_str()));
+        let shards = 0..self.cluster.store().shards();
+        let loss = DataLoss {
+            edges: [self.edge.to_string()].into(),
+            tenants: if lacks_labels { scope.tenants.clone() } else { Some(BTreeSet::new()) },
+            ..DataLoss::after(LossCause::OutsideScope, from_ms, self.cluster.now_ms(), shards)
+        };
+        if !metadata.losses.has(&loss) {
+            self.throttle.admit_change().await.map_err(|error| self.unavailable(error))?;
+            let tenants = Vec::from_iter(tenants.iter().take(8).map(Tenant::as_str)).join(", ");
+            warn!(edge = %self.edge, tenants, scope = %self.check.scope, "rows outside the scope of an edge are dropped");
+            self.cluster.record_loss(loss).await.map_err(|error| self.unavailable(error))?;
+        }
+        Ok(())
+    }
+
+    /// What is known under one scope does not count under another.
+    fn seed(&self, known: &KnownIds, tenant: &Tenant, are_groups: bool) -> u64 {
+        let scope = self.check.scope;
+        let flags = [are_groups, scope.has_tenant(tenant.as_str())].map(u8::from);
+        let labels =
+            scope.labels.iter().flat_map(|(name, value)| [name, value].map(String::as_bytes));
+        let parts = [&flags[..], tenant.as_str().as_bytes()].into_iter().chain(labels);
+        parts.fold(known.seed, |seed, part| xxh3_64_with_seed(part, seed))
+    }
+
+    fn malformed(&self, reason: impl ToString) -> ProposeError {
+        ProposeError::Malformed { shard: self.shard, reason: reason.to_string() }
+    }
+
+    fn unavailable(&self, reason: impl ToString) -> ProposeError {
+        ProposeError::Unavailable { shard: self.shard, reason: reason.to_string() }
+    }
+}
+
+/// Looks the ids up in this core's replica.
+pub(crate) async fn check_ids(
+    cluster: &Cluster,
+    CheckIds { shard, edge, mut days }: CheckIds,
+) -> Result<CheckedIds, ReplicationError> {
+    let view = cluster.latest_view(cluster.shard(shard)?).await?;
+    let metadata = cluster.metadata();
+    let edge = edge.parse().map_err(|_| DecodeError::Bad("name of an edge"))?;
+    let check = row_check(&metadata, &edge).ok_or(ReplicationError::Lagging)?;
+    let mut visited = 0;
+    for IdsOfDay { tenant, day_ms, are_groups, ids } in &mut days {
+        let tenant = Tenant::new(tenant).map_err(|_| DecodeError::Bad("tenant"))?;
+        let wanted = BTreeSet::from_iter(ids_in(ids));
+        let allows = if *are_groups { RowCheck::allows_group } else { RowCheck::allows_series };
+        let mut own = Vec::new();
+        let visit = &mut |id, encoded: &[u8]| {
+            visited += 1;
+            if wanted.contains(&id) && allows(&check, &tenant, encoded) {
+                own.extend(id.to_be_bytes());
+            }
+            Ok(())
+        };
+        let read = view.visit_index_of_day(&tenant, *day_ms, *are_groups, visit).await;
+        read.map_err(|_| ReplicationError::Lagging)?;
+        *ids = own.into();
+    }
+    Ok(CheckedIds { days, visited })
+}
+
+impl Default for KnownIds {
+    fn default() -> Self {
+        let [recent, earlier] = Default::default();
+        KnownIds { seed: rand::random(), recent, earlier, recent_since: Instant::now() }
+    }
+}
+
+impl KnownIds {
+    fn contains(&mut self, seed: u64, id: u128) -> bool {
+        let hash = xxh3_64_with_seed(&id.to_le_bytes(), seed);
+        if self.recent.contains(&hash) {
+            return true;
+        }
+        let is_known = self.earlier.contains(&hash);
+        if is_known {
+            self.insert(seed, id);
+        }
+        is_known
+    }
+
+    fn insert(&mut self, seed: u64, id: u128) {
+        if self.recent.len() < MAX_IDS {
+            self.recent.insert(xxh3_64_with_seed(&id.to_le_bytes(), seed));
+        }
+    }
+
+    /// Forgets the ids that were not used for an hour or two.
+    pub(super) fn expire(&mut self) {
+        if self.recent_since.elapsed() >= GENERATION {
+            self.earlier = std::mem::take(&mut self.recent);
+            self.recent_since = Instant::now();
+        }
+    }
+}
+
+fn ids_in(bytes: &[u8]) -> impl Iterator<Item = u128> {
+    bytes.as_chunks().0.iter().map(|id| u128::from_be_bytes(*id))
+}
+
+fn first_time_ms(row: &Section<'_>) -> i64 {
+    let mut first_ms = i64::MAX;
+    match *row {
+        Section::Group { deltas, .. } => {
+            let _ =
+                deltas.each(None, &mut Delta::default(), |end, _| first_ms = first_ms.min(end.0));
+        }
+        Section::Series { points: [(time_ms, _), ..], .. } => first_ms = *time_ms,
+        _ => {}
+    }
+    first_ms
+}
