@@ -83,18 +83,11 @@ impl Cores {
         }
     }
 
-    /// Creates a token for one node, which has a zone or a region of its own.
+    /// Creates a token for one node. A core has a zone of its own. An edge has no fixed labels, so
+    /// that several can write the same series.
     pub(crate) async fn token_for(&self, name: &str, is_for_cores: bool) -> JoinToken {
-        self.create_token(TokenInfo {
-            is_for_cores,
-            name: name.into(),
-            location: name.into(),
-            hosts: vec![name.into()],
-            uses_left: 1,
-            expires_ms: now_ms() + DAY_MS,
-            ..TokenInfo::default()
-        })
-        .await
+        let location = if is_for_cores { name.into() } else { String::new() };
+        self.create_token(TokenInfo { is_for_cores, location, ..named_token(name) }).await
     }
 
     /// Starts a core with an empty disk.
@@ -184,5 +177,17 @@ impl Cores {
                 core.machine.lose_power();
             }
         }
+    }
+}
+
+/// A token for one edge, which has a region of its own.
+pub(crate) fn named_token(name: &str) -> TokenInfo {
+    TokenInfo {
+        name: name.into(),
+        location: name.into(),
+        hosts: vec![name.into()],
+        uses_left: 1,
+        expires_ms: now_ms() + DAY_MS,
+        ..TokenInfo::default()
     }
 }

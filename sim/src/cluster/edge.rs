@@ -68,7 +68,7 @@ pub(crate) struct Life {
     pub(crate) forwarding: Option<(ForwardingConsumer, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
     pub(crate) copy: watch::Receiver<CopyStatus>,
-    link: Arc<Link>,
+    pub(crate) link: Arc<Link>,
     pub(crate) producer: ProducerId,
     /// The simulated time at which the process started. Its producer has sent no watermark before.
     pub(crate) began_ms: i64,
@@ -87,9 +87,17 @@ struct EdgeSetup {
 
 impl EdgeNode {
     pub(crate) async fn start(number: u16, region: &'static str, cores: &Cores) -> Self {
+        Self::with_token(number, region, cores.token_for(region, false).await, cores)
+    }
+
+    pub(crate) fn with_token(
+        number: u16,
+        region: &'static str,
+        token: JoinToken,
+        cores: &Cores,
+    ) -> Self {
         let clock = SteppingClock::new(thread_rng().gen_range(-2_000..=2_000));
         let surroundings = cores.surroundings.clone();
-        let token = cores.token_for(region, false).await;
         let disk = SimDisk::new(surroundings.plan.bug);
         let destination = Arc::<SimDestination>::default();
         let used = number.is_multiple_of(2).then(|| destination.clone());

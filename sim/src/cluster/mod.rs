@@ -13,12 +13,13 @@ mod operator;
 mod site;
 mod surroundings;
 
-pub(crate) use cores::Cores;
+pub(crate) use cores::{Cores, named_token};
 pub(crate) use destination::SimDestination;
 pub(crate) use destructive_faults::DestructiveFaults;
 pub(crate) use edge::{EdgeNode, GRACE, Life};
 pub(crate) use lasting_fault::{Direction, LastingFault, Links};
 pub(crate) use machine::{Exit, Machine, Outage};
+pub(crate) use observed_service::STOLEN_EDGE;
 pub(crate) use surroundings::RequestFilter;
 
 pub(crate) use self::core::CoreNode;

@@ -24,6 +24,9 @@ use super::surroundings::Surroundings;
 use crate::bug::InjectedBug;
 use crate::invariants::Exchange;
 
+/// The name of an edge that keeps no protocol, so that its requests are not checked.
+pub(crate) const STOLEN_EDGE: &str = "stolen";
+
 /// The service of production, behind a front that sees all responses.
 pub(super) struct ObservedService {
     pub(super) core: Arc<dyn LinkService>,
@@ -54,6 +57,8 @@ impl LinkService for ObservedService {
         }
         if peer.name.is_core() {
             self.answer_core(peer, request, bulk).await
+        } else if peer.name.short() == STOLEN_EDGE {
+            self.core.answer(peer, request, bulk).await
         } else {
             self.answer_edge(peer, request, bulk).await
         }

@@ -36,7 +36,8 @@ pub(crate) async fn registries_agree(
     let began = Instant::now();
     let tenant_registry = loop {
         let mut all = of_all_nodes();
-        if all.iter().all(|tenant_registry| tenant_registry.for_edges() == all[0].for_edges()) {
+        if all.iter().all(|tenant_registry| tenant_registry.for_edge(None) == all[0].for_edge(None))
+        {
             break all.swap_remove(0);
         }
         if began.elapsed() > RECOVERY {

@@ -19,6 +19,7 @@ mod sampling;
 mod sites;
 mod span_names;
 mod steps;
+mod stolen;
 mod survivors;
 
 use std::time::Duration;
@@ -95,6 +96,9 @@ pub static SCRIPTS: &[Script] = scripts! {
     gray::an_edge_that_reaches_only_a_slow_core_is_served {}
     gray::equally_slow_disks_move_no_leadership {}
     gray::the_watchdog_stops_while_a_shard_is_unavailable { shards: 1, builtin_alerts: Some(gray::WATCHDOG), duration: LONGEST.saturating_mul(3) }
+    stolen::a_stolen_edge_harms_no_other_tenant { shards: 4, cores: 4, duration: LONGEST.saturating_mul(4) }
+    stolen::a_stolen_edge_writes_into_no_other_region { shards: 4, cores: 4, duration: LONGEST.saturating_mul(4) }
+    stolen::a_narrowed_scope_drops_only_rows_outside_it_and_records_them { shards: 2 }
     sites::random_partitions_disturb_no_other_site_and_the_past_heals { shards: 2, duration: LONGEST.saturating_mul(5) }
     sites::a_site_that_is_cut_off_notifies_until_the_cores_take_over { cores: 1, shards: 2, has_local_copies: true, duration: LONGEST.saturating_mul(5) }
     sites::a_local_copy_fails_alone_and_applies_deletes { cores: 1, shards: 2, has_local_copies: true, duration: LONGEST }
