@@ -37,6 +37,7 @@ The Debian and RPM packages have this script as the command tributary-install, w
   --alertmanager URL the Alertmanager at the site that gets these alerts
   --now            restart a core without waiting for the upgrade lock, or checking the files that the configuration names
 
+An edge gets its scope from its token, as in 'tributary ctl edge token --tenant shop --region plant'.
 A new node that reaches the cores through the proxy in HTTPS_PROXY keeps that and NO_PROXY in /etc/tributary/proxy.env.
 END
 }

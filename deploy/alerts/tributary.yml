@@ -520,7 +520,7 @@ groups:
       - alert: TributaryTenantRegistryLagging
         expr: |
           max by (instance) (last_over_time(tributary_tenant_registry_version[1m]))
-            < scalar(max(last_over_time(tributary_tenant_registry_version[1m] offset 1m)))
+            < scalar(max(last_over_time(tributary_tenant_registry_version{role!="edge"}[1m] offset 1m)))
         for: 5m
         labels:
           severity: warning

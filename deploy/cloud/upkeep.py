@@ -39,7 +39,8 @@ def keep_up(store, cluster, name):
         store.write(cluster["operator_key"], {**stored, "ca": ca})
         print("The secret store has the rotated CA.")
     renew_tokens(store, key, cluster["core_tokens"], "core", cluster["cores"])
-    renew_tokens(store, key, cluster["edge_token"], "edge", {"edge": {"location": "*", "hosts": []}})
+    edge = {"location": "*", "hosts": [], "tenants": sorted(cluster.get("edge_tenants", []))}
+    renew_tokens(store, key, cluster["edge_token"], "edge", {"edge": edge})
 
 
 def operator_key(store, cluster, name):
@@ -81,12 +82,15 @@ def renew_tokens(store, key, secret, role, wanted):
     for name, machine in wanted.items():
         known = usable.get(hashlib.sha256(stored.get(name, "").rpartition(".")[2].encode()).hexdigest()[:12])
         fits = known and (known["location"], known["hosts"]) == (machine["location"], machine["hosts"])
+        tenants = machine.get("tenants") or None
+        fits = fits and (known.get("scope") or {}).get("tenants") == tenants
         if fits and ca in stored[name] and known["expires_ms"] / 1000 > time.time() + TOKEN_DAYS * 86400 / 2:
             tokens[name] = stored[name]
             continue
         replaced += [known["id"]] if known else []
         options = ["--name", name, "--zone"] if role == "core" else [f"--uses={EDGE_TOKEN_USES}", "--region"]
         options += [machine["location"], *(f"--host={host}" for host in machine["hosts"])]
+        options += [f"--tenant={tenant}" for tenant in tenants or []]
         tokens[name] = ctl(key, role, "token", "--ttl", f"{TOKEN_DAYS}d", *options)["token"]
     if tokens != stored:
         store.write(secret, tokens)

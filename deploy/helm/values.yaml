@@ -109,6 +109,11 @@ edge:
   replicas: 2
   # The value of the label `region` on all metrics of these edges.
   region: ""
+  # The tenants and the external labels with which these edges join the chart's cores. Without tenants, they have all.
+  # `tributary ctl edge scope` changes that for the edges that have joined. With `join`, the token has the scope.
+  scope:
+    tenants: []
+    labels: {}
   resources:
     requests: { cpu: 250m, memory: 1Gi }
     limits: { memory: 1Gi }

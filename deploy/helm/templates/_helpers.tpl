@@ -90,6 +90,13 @@ loadBalancerSourceRanges: {{ toJson .loadBalancerSourceRanges }}
   {{- $hosts := concat (include "tributary.hosts" (list $ "core") | fromJsonArray) $.Values.core.external.hosts }}
   {{- $_ := set $listen "hosts" (concat $hosts ($receives | ternary $otlpHosts list)) }}
   {{- $_ := set $kubernetes "edge_hosts" $otlpHosts }}
+  {{- /* Release 0.1.0 does not know these fields. */}}
+  {{- with ($.Values.edge.scope).tenants }}
+    {{- $_ := set $kubernetes "edge_tenants" . }}
+  {{- end }}
+  {{- with ($.Values.edge.scope).labels }}
+    {{- $_ := set $kubernetes "edge_labels" . }}
+  {{- end }}
   {{- /* The cores find each other by these names when all of them have new IP addresses. */}}
   {{- $domain := include "tributary.hosts" (list $ "core-pods") | fromJsonArray | first }}
   {{- $cores := list }}

@@ -51,6 +51,7 @@ module "cluster" {
   backup            = local.backup
   restore           = local.restore
   max_round_trip_ms = var.max_round_trip_ms
+  edge_tenants      = var.edge_tenants
 }
 
 module "settings" {

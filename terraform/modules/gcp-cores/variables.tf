@@ -72,6 +72,13 @@ variable "edge_accounts" {
   }
 }
 
+variable "edge_tenants" {
+  description = "The tenants in the scope of edges that join with the token in the secret store. Empty: all tenants."
+  type        = set(string)
+  default     = []
+  nullable    = false
+}
+
 variable "query_cidrs" {
   description = "Who may reach the query port 9090: address ranges by name. By default each region's own network may."
   type        = map(string)

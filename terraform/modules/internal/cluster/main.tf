@@ -22,6 +22,7 @@ output "for_cores" {
     core_tokens       = var.secrets["core-tokens"]
     backup            = var.backup
     restore           = var.restore
+    edge_tenants      = var.edge_tenants
     max_round_trip_ms = coalesce(var.max_round_trip_ms, local.has_one_region ? 100 : 250)
 
     # The replicas of a shard are in three locations.

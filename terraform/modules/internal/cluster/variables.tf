@@ -28,6 +28,11 @@ variable "restore" {
   type        = object({ url = string, key = string, until = string, accept_loss = bool })
 }
 
+variable "edge_tenants" {
+  description = "Empty for all tenants."
+  type        = set(string)
+}
+
 variable "max_round_trip_ms" {
   description = "Null for the default."
   type        = number
