@@ -4,6 +4,7 @@
 # with last_over_time(...[1m]). An unreachable node delivers no metrics, so the alerts about it use those of the cores.
 #
 # Test with: promtool test rules deploy/alerts/tributary_test.yml
+# Where a rule adds up the metrics of edges, it compares each series first. Otherwise one NaN from a stolen edge would hide all others.
 groups:
   # The evaluator knows this rule group by its name, and withholds its notifications while other alerts may not fire.
   - name: tributary-watchdog
@@ -68,8 +69,8 @@ groups:
       - alert: TributaryRequestsInvalid
         expr: |
           sum by (reason) (
-            increase(tributary_edge_requests_refused_total{reason=~"bad_data|too_large|content_type|encoding|api_key"}[5m])
-          ) > 0
+            increase(tributary_edge_requests_refused_total{reason=~"bad_data|too_large|content_type|encoding|api_key"}[5m]) > 0
+          )
         for: 15m
         labels:
           severity: warning
@@ -114,7 +115,7 @@ groups:
           runbook: docs/guides/operations.md#tributarysourcefailing
 
       - alert: TributaryDestinationMisconfigured
-        expr: sum by (destination, reason) (increase(tributary_forward_failures_total{reason=~"credential|address"}[1m])) > 0
+        expr: sum by (destination, reason) (increase(tributary_forward_failures_total{reason=~"credential|address"}[1m]) > 0)
         for: 1m
         labels:
           severity: warning
@@ -124,7 +125,7 @@ groups:
           runbook: docs/guides/operations.md#tributarydestinationmisconfigured
 
       - alert: TributaryForwardedDataDropped
-        expr: sum by (destination, reason) (increase(tributary_forward_dropped_items_total{reason!="filtered"}[5m])) > 0
+        expr: sum by (destination, reason) (increase(tributary_forward_dropped_items_total{reason!="filtered"}[5m]) > 0)
         labels:
           severity: warning
         annotations:
@@ -205,7 +206,7 @@ groups:
           runbook: docs/guides/operations.md#tributaryretriescountedtwice
 
       - alert: TributaryTenantAtLimit
-        expr: sum by (tenant) (increase(tributary_tenant_requests_refused_total[2m])) > 0
+        expr: sum by (tenant) (increase(tributary_tenant_requests_refused_total[2m]) > 0)
         for: 5m
         labels:
           severity: warning
@@ -217,7 +218,7 @@ groups:
       # OTLP logs are left out: many SDKs send them by default. The web UI and the log name them.
       # Whole requests, spans and forwarded data have alerts of their own.
       - alert: TributarySamplesRejected
-        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*|kafka_message|request_.*|span_.*|forward_.*"}[2m])) > 0
+        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*|kafka_message|request_.*|span_.*|forward_.*"}[2m]) > 0)
         for: 5m
         labels:
           severity: warning
@@ -508,7 +509,7 @@ groups:
           runbook: docs/guides/operations.md#tributarycertificatenotrenewed
 
       - alert: TributaryProtocolErrors
-        expr: sum(increase(tributary_link_protocol_errors_total[15m])) > 0
+        expr: sum(increase(tributary_link_protocol_errors_total[15m]) > 0)
         labels:
           severity: warning
         annotations:

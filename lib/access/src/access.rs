@@ -150,9 +150,15 @@ impl Access {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        let version = REGISTRY_VERSION.of(&[], self.tenant_registry().version as f64);
+        let registry = self.tenant_registry();
+        let version = REGISTRY_VERSION.of(&[], registry.version as f64);
         let accounts = self.accounts.read();
-        accounts.values().flat_map(|account| account.collect()).chain([version]).collect()
+        let is_in_scope = |tenant: &Tenant| {
+            tenant.is_built_in()
+                || registry.tenants_in_scope().is_none_or(|own| own.contains(tenant))
+        };
+        let accounts = accounts.iter().filter(|(tenant, _)| is_in_scope(tenant));
+        accounts.flat_map(|(_, account)| account.collect()).chain([version]).collect()
     }
 }
 

@@ -59,8 +59,14 @@ impl Losses {
     /// batches, and an acknowledged loss does not come back because one more of them has.
     pub fn has(&self, loss: &DataLoss) -> bool {
         let may_be_consequence = loss.causes.iter().eq(&[LossCause::MissingBatches]);
+        // Each edge that leaves its scope is named, also right after an acknowledgement.
+        let names_offender = |known: &DataLoss| {
+            !known.is_acknowledged
+                && (loss.edges.is_subset(&known.edges) || known.edges.len() == MAX_EDGES)
+        };
         self.0.iter().any(|known| {
-            known.from_ms <= loss.from_ms
+            (!loss.causes.contains(&LossCause::OutsideScope) || names_offender(known))
+                && known.from_ms <= loss.from_ms
                 && loss.to_ms <= known.to_ms
                 && loss.shards.is_subset(&known.shards)
                 && (known.tenants == loss.tenants

@@ -16,12 +16,15 @@ const MAX_LABEL_BYTES: usize = 255;
 /// With less, the watermarks of an idle edge would be delayed.
 const MIN_RATE: u64 = 256 << 10;
 /// The metrics that only cores have. The cluster's own alerts trust them for all nodes.
-const CORE_METRICS: [&str; 10] = [
+const CORE_METRICS: [&str; 13] = [
+    "tributary_api_",
     "tributary_backup_",
     "tributary_cluster_",
     "tributary_core_",
     "tributary_incident",
+    "tributary_notifications_",
     "tributary_raft_",
+    "tributary_remote_write_out_",
     "tributary_rule",
     "tributary_store_log_",
     "tributary_tenant_cardinality_",
@@ -118,11 +121,17 @@ impl RowCheck<'_> {
         let Ok(labels) = Labels::decode(&mut Reader::new(encoded)) else { return false };
         // Metadata has no external labels.
         let is_metadata = Metadata::of(&labels).is_some_and(|of| of.labels() == labels);
-        (is_metadata && self.scope.has_tenant(tenant.as_str())) || self.is_own(tenant, &labels)
+        // An own metric about another tenant would raise the operator's alerts for that one.
+        let is_about_scope = !tenant.is_system()
+            || labels.get("tenant").is_none_or(|about| {
+                self.scope.has_tenant(about) || Tenant::new(about).is_ok_and(|of| of.is_built_in())
+            });
+        (is_metadata && self.scope.has_tenant(tenant.as_str()))
+            || (self.is_own(tenant, &labels) && is_about_scope)
     }
 
     /// Whether a series is one of the edge's own metrics, or their metadata.
-    fn is_own(&self, tenant: &Tenant, labels: &Labels) -> bool {
+    pub fn is_own(&self, tenant: &Tenant, labels: &Labels) -> bool {
         let label = |name| labels.get(name).unwrap_or_default();
         let is_metadata = label(METRIC_NAME) == Metadata::SERIES;
         let metric = label(if is_metadata { Metadata::METRIC } else { METRIC_NAME });
@@ -178,7 +187,7 @@ impl fmt::Display for EdgeScope {
             None => f.write_str("all tenants")?,
             Some(tenants) if tenants.is_empty() => f.write_str("no tenants")?,
             Some(tenants) => {
-                f.write_str(&Vec::from_iter(tenants.iter().map(Tenant::as_str)).join(", "))?
+                f.write_str(&Vec::from_iter(tenants.iter().map(Tenant::as_str)).join(", "))?;
             }
         }
         self.labels.iter().try_for_each(|(name, value)| write!(f, "; {name}={value}"))
@@ -240,6 +249,7 @@ mod tests {
             ("default", "__name__=up job=tributary", false),
             ("system", "__name__=up instance=other:8888 role=edge", false),
             ("system", "__name__=up instance=e:8888 role=core", false),
+            ("system", "__name__=up instance=e:8888 role=edge tenant=shop", false),
             ("system", "__name__=ALERTS instance=e:8888 role=edge", false),
             ("system", "__name__=tributary_cluster_edge_lag_seconds instance=e:1 role=edge", false),
         ] {

@@ -1,7 +1,8 @@
 """CPU time, memory and disk space of an edge with a local copy, beside a Collector with a Prometheus.
 
-Each side gets 1,000 spans a second of 100 services with 2,000 label sets, all at the same time. The copy evaluates the default SLOs, and the
-Prometheus, which scrapes every 15 seconds, has no rules. Both answer three queries of a dashboard every 30 seconds.
+Each side gets 1,000 spans a second of 100 services with 2,000 label sets, all at the same time. The copy evaluates
+the default SLOs, and the Prometheus, which scrapes every 15 seconds, has no rules. Both answer three queries of a
+dashboard every 30 seconds.
 """
 
 import concurrent.futures

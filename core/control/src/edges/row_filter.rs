@@ -14,9 +14,9 @@ use tracing::warn;
 use tributary_identity::is_on_loopback;
 use tributary_link::pki::PeerName;
 use tributary_metadata::{ClusterMetadata, DataLoss, LossCause};
-use tributary_model::codec::DecodeError;
+use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{
-    Delta, Limit, RowCheck, Section, Tenant, day_of, decode_exemplars, encode_exemplars,
+    Delta, Labels, Limit, RowCheck, Section, Tenant, day_of, decode_exemplars, encode_exemplars,
     filter_batch, sections,
 };
 use tributary_proto::link::{CheckIds, CheckedIds, IdsOfDay};
@@ -111,7 +111,7 @@ impl RowFilter<'_> {
                 }
                 _ => self.allows(tenant, row),
             };
-            if !is_kept {
+            if !is_kept && !self.may_be_own_metric(tenant, row) {
                 tenants.insert(tenant.clone());
                 from_ms = from_ms.min(first_time_ms(row));
             }
@@ -186,6 +186,16 @@ impl RowFilter<'_> {
             }
             _ => false,
         }
+    }
+
+    /// An edge may still have own metrics about a tenant that has left its scope. They are no loss.
+    fn may_be_own_metric(&self, tenant: &Tenant, row: &Section<'_>) -> bool {
+        let Section::Series { labels, .. } = *row else { return false };
+        let is_own = |encoded| {
+            Labels::decode(&mut Reader::new(encoded))
+                .is_ok_and(|labels| self.check.is_own(tenant, &labels))
+        };
+        tenant.is_system() && labels.is_none_or(is_own)
     }
 
     /// Returns those ids that the shard does not have with labels in the scope.

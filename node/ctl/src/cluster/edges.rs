@@ -106,7 +106,17 @@ async fn change_scope(edge: String, changes: ScopeArgs, admin: AdminArgs) -> Res
         ..EdgeScope::default()
     });
     let mut behind = Vec::new();
-    if let Some(wanted) = changes.applied_to(present) {
+    if let Some(wanted) = changes.applied_to(present.clone()) {
+        let mut labels = wanted.labels.iter();
+        let loses_tenants = wanted
+            .tenants
+            .as_ref()
+            .is_some_and(|new| present.tenants.is_none_or(|old| !old.is_subset(new)));
+        if loses_tenants || labels.any(|(name, value)| present.labels.get(name) != Some(value)) {
+            eprintln!(
+                "What the edge has accepted outside this scope, and has not sent yet, is dropped: see 'tributary ctl loss list'."
+            );
+        }
         scope = wanted.to_field();
         let request = SetEdgeScopeRequest { edge, scope: scope.clone() };
         behind = admin.call(async |core| core.set_edge_scope(request).await).await?.behind;
@@ -121,9 +131,7 @@ async fn change_scope(edge: String, changes: ScopeArgs, admin: AdminArgs) -> Res
         scope.as_ref().map(|scope| format!("; up to {} a second", Size::bytes(scope.max_rate)));
     println!("{name}: {}{}", describe(scope.as_ref()), rate.unwrap_or_default());
     if behind.contains(&name) {
-        eprintln!(
-            "The edge does not know this scope yet. What it accepts outside it will be dropped, and recorded as a loss."
-        );
+        eprintln!("The edge does not know this scope yet, so it still accepts data outside it.");
     }
     Ok(())
 }

@@ -10,8 +10,8 @@ use tributary_proto::node;
 
 #[derive(Args, Default, PartialEq)]
 pub struct ScopeArgs {
-    /// A tenant whose data the edge may send. It can be repeated. A new edge has all tenants
-    /// otherwise
+    /// A tenant whose data the edge may send. It can be repeated. A token without it is for all
+    /// tenants
     #[arg(long = "tenant", value_name = "TENANT", value_delimiter = ',', value_parser = Tenant::new)]
     tenants: Vec<Tenant>,
     /// Lets the edge send data of all tenants
@@ -22,7 +22,7 @@ pub struct ScopeArgs {
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
     /// The bytes of batches that a core accepts from the edge in a second, after decompression. More
-    /// wait at the edge. A new edge has 16MiB otherwise
+    /// wait at the edge. A token without it has 16MiB
     #[arg(long, value_name = "SIZE")]
     max_rate: Option<Size>,
 }

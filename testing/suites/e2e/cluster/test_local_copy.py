@@ -30,6 +30,9 @@ def test_an_edge_serves_its_own_data_with_the_api_keys_of_the_cluster_and_applie
         assert edge.with_headers({}, cluster.tls()).post_form("query", {"query": "1"}).status == 401
         assert b"<html" in at_edge.request(ports.API, "GET", "/").body
 
+        # The own metrics of an edge with a copy are all in its scope.
+        assert cluster.cores[0].ctl("loss", "list") == []
+
         delete = "admin/tsdb/delete_series", {"match[]": '{service_name="secret"}'}
         assert b"of a core" in at_edge.post_form(*delete).body
         edge.stop()

@@ -20,7 +20,7 @@ SHOP = '{service_name="shop"}'
 # Each file, with the parts of the error that it must cause.
 INVALID_FILES = {
     "unknown field": ("edge:\n  windwo: 5s\n", ["line 2", "edge.windwo", "window, grace"]),
-    "unknown section": ("egde: {}\n", ["line 1", "egde", "edge, receivers, sources, destinations"]),
+    "unknown section": ("egde: {}\n", ["line 1", "egde", "edge, local_copy, receivers, sources, destinations"]),
     "window that does not divide a day": ("edge:\n  window: 7s\n", ["line 2", "edge.window", "7s", "divides a day"]),
     "bounds out of order": (
         "edge:\n  histogram:\n    bounds: [1ms, 2ms, 4ms, 3ms]\n",
