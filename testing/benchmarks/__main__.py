@@ -26,6 +26,7 @@ NAMES = (
     "recovery",
     "many-edges",
     "catch-up",
+    "catch-up-peers",
     "local-copy",
     "latencies",
     "noisy-neighbour",

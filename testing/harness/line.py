@@ -31,6 +31,7 @@ class Line:
         self.server_ports, self.delay = server_ports, round_trip_ms / 2000
         self.bytes_per_second, self.loss = mbit * 1e6 / 8, loss_percent / 100
         self.bytes = 0  # in both directions, with IP headers
+        self.blocked_ports = set()  # Packets to these are dropped, and not counted.
         self._over = threading.Event()
 
     def __enter__(self):
@@ -53,9 +54,9 @@ class Line:
             wait = max(0, under_way[0][0] - time.monotonic()) if under_way else 0.1
             if select.select([self._device], [], [], wait)[0]:
                 packet, now = os.read(self._device, 65536), time.monotonic()
-                is_upward = int.from_bytes(packet[22:24], "big") in self.server_ports
-                is_ipv4 = packet[0] == 0x45
-                if is_ipv4 and free_at[is_upward] - now <= QUEUE_SECONDS:
+                port = int.from_bytes(packet[22:24], "big")
+                is_upward, is_ipv4 = port in self.server_ports, packet[0] == 0x45
+                if is_ipv4 and port not in self.blocked_ports and free_at[is_upward] - now <= QUEUE_SECONDS:
                     self.bytes += len(packet)
                     free_at[is_upward] = max(free_at[is_upward], now) + len(packet) / self.bytes_per_second
                     if random.random() >= self.loss:

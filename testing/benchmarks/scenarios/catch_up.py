@@ -81,13 +81,17 @@ def nodes(directory, transport="auto"):
         yield core, edge
 
 
+def join(directory, core, edge):
+    core.start(PATIENCE_SECONDS)
+    token = core.ctl("edge", "token", "--api-key-file", core.data / "operator.key")
+    edge.flags = "--join", token["join"][0], "--token-file", write_file(directory, "token", token["token"])
+    edge.start()
+    eventually(lambda: edge.counters("^tributary_edge_batches_acked_total$"))
+
+
 def make_backlog(directory, seconds):
     with nodes(directory) as (core, edge):
-        core.start(PATIENCE_SECONDS)
-        token = core.ctl("edge", "token", "--api-key-file", core.data / "operator.key")
-        edge.flags = "--join", token["join"][0], "--token-file", write_file(directory, "token", token["token"])
-        edge.start()
-        eventually(lambda: edge.counters("^tributary_edge_batches_acked_total$"))
+        join(directory, core, edge)
         core.stop()
         values, began = collections.Counter(), time.time()
         for second in range(seconds):
@@ -104,12 +108,12 @@ def span_of(service):
     return otlp.Span(service, name, time.time_ns(), duration_ns, trace_id=random.getrandbits(128))
 
 
-def scrape(host, values):
+def scrape(host, values, job="node"):
     """The request with all series of one host. Half of them are counters that rise, and the others are constant."""
     now_ms, all_series = time.time_ns() // 10**6, []
     for number in range(METRICS * DEVICES):
         values[host, number] += random.randrange(100) * (number % 2)
-        labels = {"device": f"dev{number % DEVICES}", "instance": f"host-{host}:9100", "job": "node"}
+        labels = {"device": f"dev{number % DEVICES}", "instance": f"host-{host}:9100", "job": job}
         labels = {"__name__": f"node_metric_{number // DEVICES}_total", **labels}
         all_series.append(remote_write.series(labels, [(now_ms, values[host, number])]))
     return b"".join(all_series)
