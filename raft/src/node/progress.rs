@@ -7,7 +7,7 @@
 //! votes and entries. Its replicas are then **stale**: they take no part in Raft until they are
 //! copied again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -162,12 +162,14 @@ impl RaftNode {
     /// Whether the cores that were not reverted could elect a leader to copy from. They cannot if
     /// the disks of the whole cluster were reverted together.
     pub(crate) fn has_unreverted_quorum(&self, group: RaftGroupId) -> bool {
-        let voters = match self.state().placements.get(&group) {
-            Some(placement) => placement.voters.clone(),
-            None => self.topology().voters[&group].iter().copied().collect(),
-        };
         let is_reverted =
             |core| core == self.id || self.report_of(core).is_some_and(|report| report.is_reverted);
-        is_quorum(&voters, |core| !is_reverted(core))
+        let has_quorum = |voters: &BTreeSet<u64>| is_quorum(voters, |core| !is_reverted(core));
+        let by_ring = has_quorum(&self.topology().voters[&group].iter().copied().collect());
+        let state = self.state();
+        let Some(placement) = state.placements.get(&group) else { return by_ring };
+        // The placements have gone back in time with the cluster metadata, perhaps to when the
+        // cluster had fewer cores. The ring has not, since heartbeats bring the membership.
+        has_quorum(&placement.voters) || (by_ring && self.is_stale(RaftGroupId::METADATA))
     }
 }
