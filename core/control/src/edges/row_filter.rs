@@ -43,7 +43,7 @@ type IdsByDay = BTreeMap<(Tenant, i64, bool), BTreeSet<u128>>;
 
 /// Hashes of the ids that are known to be in the scope of one edge. Forgetting one is always safe.
 pub(super) struct KnownIds {
-    /// It is secret, so that an edge cannot make two ids collide.
+    /// The seed is secret, so that an edge cannot make two ids collide.
     seed: u64,
     recent: HashSet<u64>,
     earlier: HashSet<u64>,

@@ -39,7 +39,7 @@ pub(crate) struct Catalogue {
     /// The rule groups, in the order of their files.
     pub(crate) groups: Vec<Arc<ScheduledGroup>>,
     by_key: BTreeMap<Key, usize>,
-    /// Those of the tenants for which they were needed, since an edge was late.
+    /// A tenant's lineages are computed when a late edge first makes them necessary.
     lineages: Mutex<BTreeMap<Tenant, Arc<Lineages>>>,
 }
 

@@ -68,7 +68,7 @@ pub struct Options {
     pub alertmanagers: Vec<AlertmanagerTarget>,
     /// The servers to which the evaluator sends series.
     pub remote_write: Vec<RemoteWriteTarget>,
-    /// It is set in the local copy of an edge, which notifies only in place of its cores.
+    /// In the local copy of an edge, the period in which it notifies in place of its cores.
     pub takeover: Option<watch::Receiver<Takeover>>,
 }
 

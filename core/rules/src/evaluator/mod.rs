@@ -170,7 +170,7 @@ impl Tasks {
         self.start("the orders to heal outages", "healer".into(), || {
             outages::Healer::run(context.clone())
         });
-        // A long backfill that somebody has ordered must not delay the healing.
+        // A long backfill that an operator has ordered must not delay those for late edges.
         for (name, kind) in
             [("the backfill of rules", Kind::Backfill), ("the healing of outages", Kind::Healing)]
         {

@@ -41,7 +41,7 @@ const SMALL_CHUNK_POINTS: usize = 200_000;
 const QUICK_CHUNK: Duration = Duration::from_secs(1);
 /// The least time between two saves of the progress.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
-/// Nobody repeats a healing, so it tries again so often while the cluster has a fault.
+/// How often a backfill for late edges is retried during a fault. No operator would order it again.
 const HEALING_RETRIES: u32 = 120;
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 /// The tenants that are healed at the same time, so that a long backlog does not delay all others.

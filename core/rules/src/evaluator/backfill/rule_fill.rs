@@ -65,7 +65,8 @@ impl RuleFill<'_> {
                 };
                 let now_ms = inputs.now_ms();
                 let is_shared = &|labels: &Labels| self.is_shared(labels);
-                let (found, stored) = (&found[..], &stored);
+                let found = &found[..];
+                let stored = &stored;
                 let chunk = Chunk { rule, alerting, inputs, steps, found, stored, is_shared };
                 let (samples, past) = replay.run(&chunk).await?;
                 // Once the samples are written, the alerts seem to have fired.
