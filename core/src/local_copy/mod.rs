@@ -29,7 +29,7 @@ use tributary_disk::Files;
 use tributary_edge::{CopyQueue, EdgeHandle, RemoteShards};
 use tributary_metadata::RetentionPolicy;
 use tributary_rules::{Standby, Takeover};
-use tributary_runtime::{Clock, Shutdown, Task};
+use tributary_runtime::{Backoff, Clock, Shutdown, Task};
 
 use self::error::CopyError;
 use self::following::Follower;
@@ -38,8 +38,7 @@ use self::state::SavedState;
 use crate::running::{Core, CoreHandle};
 
 /// The backoff before a copy starts again. It doubles with each failure in a row.
-const FIRST_BACKOFF: Duration = Duration::from_secs(2);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// A copy that fails after it has run for this long has not failed twice in a row.
 const STABLE_AFTER: Duration = Duration::from_secs(600);
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -81,7 +80,8 @@ impl LocalCopy {
         Box::pin(async move {
             let copy = Arc::new(self);
             let standby = Arc::<Mutex<Standby>>::default();
-            let mut backoff = Duration::ZERO;
+            let mut backoff = BACKOFF;
+            let mut has_failed = false;
             while !shutdown.is_requested() {
                 let began = Instant::now();
                 let core = copy.clone().run_core(standby.clone(), shutdown.clone());
@@ -94,14 +94,17 @@ impl LocalCopy {
                     status.core = None;
                     status.failure = Some(error.to_string());
                 });
-                let is_repeated = !backoff.is_zero() && began.elapsed() < STABLE_AFTER;
-                backoff = if is_repeated { MAX_BACKOFF.min(2 * backoff) } else { FIRST_BACKOFF };
+                let is_repeated = has_failed && began.elapsed() < STABLE_AFTER;
+                has_failed = true;
+                if !is_repeated {
+                    backoff.reset();
+                }
                 if is_repeated || error.needs_new_copy() {
                     copy.delete().await;
                 }
                 tokio::select! {
                     () = shutdown.requested() => {}
-                    () = sleep(backoff) => {}
+                    () = sleep(backoff.next_delay()) => {}
                 }
             }
         })
