@@ -46,9 +46,11 @@ struct ProgressRecord {
     seen: BTreeMap<u64, u64>,
     /// The Raft groups with stale replicas, each with its timeline then. A rebuild ends that state.
     stale: BTreeMap<u32, Timeline>,
+    /// The version of the membership of the core that has last noticed a revert of this one.
+    witness_version: u64,
 }
 
-tributary_access::stored_struct!(ProgressRecord { mark, seen, stale });
+tributary_access::stored_struct!(ProgressRecord { mark, seen, stale, witness_version });
 
 impl Progress {
     /// A damaged file counts as missing, so that the replicas are copied.
@@ -122,7 +124,7 @@ impl Progress {
 
 impl RaftNode {
     /// Compares this core's mark with the highest one that `witness` has seen of it.
-    pub(crate) fn check_own_mark(&self, witness: u64, seen: u64) {
+    pub(crate) fn check_own_mark(&self, witness: u64, seen: u64, witness_version: u64) {
         if seen <= self.progress.mark() {
             return;
         }
@@ -136,6 +138,7 @@ impl RaftNode {
         let stale = topology.voters.keys().map(|id| (id.0, membership.timeline_of(id.number())));
         self.progress.record.send_modify(|record| {
             record.mark = seen;
+            record.witness_version = witness_version;
             record.stale = stale.collect();
         });
     }
@@ -145,6 +148,14 @@ impl RaftNode {
         let waited = self.progress.asking_since.get().map(Instant::elapsed);
         self.peers().iter().all(|peer| peer.report().is_some())
             || waited >= Some(WITNESS_TIMEOUTS * self.election_timeout())
+    }
+
+    /// Whether a stale replica has to wait for a copy. The membership may have gone back in time
+    /// too, so only a current one can show that there is no leader to copy from.
+    pub(crate) fn needs_copy_after_revert(&self, group: RaftGroupId) -> bool {
+        self.membership().version < self.progress.record.borrow().witness_version
+            || !self.has_heard_witnesses()
+            || self.has_unreverted_quorum(group)
     }
 
     pub(crate) fn is_stale(&self, group: RaftGroupId) -> bool {
@@ -161,7 +172,7 @@ impl RaftNode {
 
     /// Whether the cores that were not reverted could elect a leader to copy from. They cannot if
     /// the disks of the whole cluster were reverted together.
-    pub(crate) fn has_unreverted_quorum(&self, group: RaftGroupId) -> bool {
+    fn has_unreverted_quorum(&self, group: RaftGroupId) -> bool {
         let is_reverted =
             |core| core == self.id || self.report_of(core).is_some_and(|report| report.is_reverted);
         let has_quorum = |voters: &BTreeSet<u64>| is_quorum(voters, |core| !is_reverted(core));

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_access::stored::Stored;
 use tributary_link::LinkError;
+use tributary_metadata::Membership;
 use tributary_proto::link::{Heartbeat, HeartbeatResponse, Identify, LedGroup};
 use tributary_runtime::Clock;
 
@@ -102,6 +103,7 @@ impl RaftGroups {
         let membership = self.node.membership();
         let led: Vec<_> =
             self.all().filter_map(|group| Some((group, group.leadership_for(peer.id)?))).collect();
+        let is_reverted = peer.report().is_some_and(|report| report.is_reverted);
         let heartbeat = Heartbeat {
             cluster: membership.cluster.clone(),
             node: self.node.id,
@@ -109,14 +111,17 @@ impl RaftGroups {
             membership_version: membership.version,
             leaderships: led.iter().map(|(_, lead)| *lead).collect(),
             seen_mark: self.node.progress.seen_of(peer.id),
+            membership: if is_reverted { membership.encode() } else { Bytes::new() },
         };
         let asked_at = Instant::now();
         let answer = peer.ask(Traffic::Control, heartbeat, Bytes::new()).await?;
-        self.node.check_own_mark(peer.id, answer.seen_mark);
+        let newer = Membership::decode(&answer.membership);
+        let version = newer.as_ref().map_or(membership.version, |newer| newer.version);
+        self.node.check_own_mark(peer.id, answer.seen_mark, version);
         self.node.progress.note_mark_of(peer.id, answer.mark);
         peer.note_answer(&answer, asked_at);
         self.node.agree_on_time();
-        if let Some(newer) = Stored::decode(&answer.membership) {
+        if let Some(newer) = newer {
             self.node.offer_membership(&newer);
         }
         for ((group, lead), state) in led.into_iter().zip(Vec::from_iter(answer.followers())) {
@@ -135,7 +140,10 @@ impl RaftGroups {
             return Err(ReplicationError::OtherCluster(membership.cluster.clone()));
         }
         node.suggest_address(heartbeat.node, &heartbeat.address);
-        node.check_own_mark(heartbeat.node, heartbeat.seen_mark);
+        node.check_own_mark(heartbeat.node, heartbeat.seen_mark, heartbeat.membership_version);
+        if let Some(theirs) = Membership::decode(&heartbeat.membership) {
+            node.offer_membership(&theirs);
+        }
         let follow = |lead: &LedGroup| {
             Ok(self.by_number(lead.raft_group)?.answer_leadership(heartbeat.node, lead).into())
         };

@@ -120,6 +120,11 @@ impl RaftGroup {
     /// timelines must not talk to each other: the same index may stand for different entries in
     /// them.
     pub(crate) fn instance_for(&self, vote: Vote) -> Result<Arc<Instance>, ReplicationError> {
+        // This core was reverted to before the sender joined, and has elected itself since. It
+        // finds that out from the sender's next heartbeat.
+        if self.node.is_alone() {
+            return Err(ReplicationError::UnknownCore(vote.leader_id.node_id));
+        }
         let is_related = |instance: &Arc<Instance>| {
             instance.timeline == Timeline::from_term(vote.leader_id.term)
         };

@@ -165,7 +165,7 @@ impl Runner {
         }
         let is_absent = matches!(&self.replica, LocalReplica::Shard(shard) if shard.is_absent());
         if node.is_stale(id) && !is_absent {
-            if !node.has_heard_witnesses() || node.has_unreverted_quorum(id) {
+            if node.needs_copy_after_revert(id) {
                 return true;
             }
             warn!(

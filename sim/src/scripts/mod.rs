@@ -103,6 +103,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     sites::a_site_that_is_cut_off_notifies_until_the_cores_take_over { cores: 1, shards: 2, has_local_copies: true, duration: LONGEST.saturating_mul(5) }
     sites::a_local_copy_fails_alone_and_applies_deletes { cores: 1, shards: 2, has_local_copies: true, duration: LONGEST }
     rollbacks::a_reverted_core_cannot_undo_a_change {}
+    rollbacks::a_core_reverted_to_when_it_was_alone_rejoins { cores: 1 }
     rollbacks::cores_that_are_all_reverted_go_on {}
     rollbacks::replicas_that_differ_are_reported {}
     faults::a_leader_that_lost_the_end_of_its_log_does_not_lead_on {}

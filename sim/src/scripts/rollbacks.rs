@@ -45,6 +45,28 @@ pub(super) async fn a_reverted_core_cannot_undo_a_change(cores: &Cores) {
     cores.await_status(|status| status.warnings.iter().any(tells_of_it)).await;
 }
 
+/// The first core of a cluster has no peers in its configuration, so only the heartbeats of the
+/// others tell it that it is not alone.
+pub(super) async fn a_core_reverted_to_when_it_was_alone_rejoins(cores: &Cores) {
+    let [reverted, second, third, ..] = &cores.all;
+    let snapshot = reverted.take_snapshot();
+    cores.add(second).await;
+    cores.add(third).await;
+    cores.settle().await;
+    sleep(MARK_TIME).await;
+    add_tenant(cores, "shop").await;
+    cores.send(4..=6).await;
+
+    reverted.setup.config.lock().peers.clear();
+    cores.revert(reverted, &snapshot);
+    until(|| reverted.machine.life().is_some_and(|life| life.cluster.membership().cores.len() == 3))
+        .await;
+    cores.send(7..=9).await;
+    cores.agree_on(9).await;
+    until(|| cores.in_use().all(|core| has_tenant(core, "shop"))).await;
+    cores.await_status(|status| status.health().level == HealthLevel::Healthy).await;
+}
+
 /// Snapshots of several machines are not taken at the same moment, so each core may have seen a
 /// later mark of another one.
 pub(super) async fn cores_that_are_all_reverted_go_on(cores: &Cores) {
