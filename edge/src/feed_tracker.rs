@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tributary_model::codec::Reader;
-use tributary_model::{Family, Feed, Field, Group, Labels, Naming, SampleRow, SeriesKind};
+use tributary_model::{Family, Feed, FeedKind, Field, Group, Labels, Naming, SampleRow};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable};
 
 /// After this time the feed replaces the one that the cores have, and begins again. So they forget
@@ -65,8 +65,7 @@ impl FeedTracker {
                 Field::External(_) | Field::Label(_) => labels.push((naming.label(field), value)),
                 _ => {}
             });
-            let kind =
-                if family == Ok(Family::Otlp) { SeriesKind::Samples } else { SeriesKind::Spans };
+            let kind = if family == Ok(Family::Otlp) { FeedKind::Samples } else { FeedKind::Spans };
             let labels = Vec::from_iter(labels.iter().map(|(name, value)| (name.as_str(), *value)));
             if state.feed.add(group.tenant, kind, &labels) {
                 self.note_change(state);
@@ -80,7 +79,7 @@ impl FeedTracker {
         let mut labels = Vec::new();
         Labels::read(&mut Reader::new(row.labels), |name, value| labels.push((name, value)))
             .expect("the labels of a row were checked");
-        if state.feed.add(row.tenant, SeriesKind::Samples, &labels) {
+        if state.feed.add(row.tenant, FeedKind::Samples, &labels) {
             self.note_change(state);
         }
     }
@@ -156,7 +155,7 @@ mod tests {
         let report = tracker.due_report()?;
         tracker.confirm(&report);
         let feed = Feed::decode(&report.encoded).unwrap();
-        let series = feed.series(&Tenant::default(), SeriesKind::Spans);
+        let series = feed.series(&Tenant::default(), FeedKind::Spans);
         let services = series.flat_map(|series| series.get(Feed::SERVICE).unwrap());
         Some((Vec::from_iter(services.map(String::as_str)).join(" "), report.is_replacement))
     }

@@ -11,7 +11,7 @@ use tributary_access::{
 };
 use tributary_link::pki::{PeerName, TrustedCas};
 use tributary_model::{
-    AttributeSum, Duration, Feed, Rename, Sampling, SeriesKind, SpanFilter, SpanProcessing, Tenant,
+    AttributeSum, Duration, Feed, FeedKind, Rename, Sampling, SpanFilter, SpanProcessing, Tenant,
 };
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
@@ -254,8 +254,8 @@ fn scope() -> tributary_model::EdgeScope {
 fn feed() -> Feed {
     let mut feed = Feed::default();
     feed.max_lag_ms = Some(12_000);
-    feed.add(&Tenant::default(), SeriesKind::Spans, &[(Feed::SERVICE, "pay")]);
-    feed.add(&Tenant::default(), SeriesKind::Samples, &[("job", "node")]);
+    feed.add(&Tenant::default(), FeedKind::Spans, &[(Feed::SERVICE, "pay")]);
+    feed.add(&Tenant::default(), FeedKind::Samples, &[("job", "node")]);
     feed
 }
 

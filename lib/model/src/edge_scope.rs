@@ -226,7 +226,8 @@ mod tests {
             ("branch", Family::Spans, "", "site_id=a site~id=b", false),
             ("branch", Family::Otlp, "site_id=b", "site_id=a", false),
         ] {
-            let (dimensions, external) = (labels(dimensions), labels(external));
+            let dimensions = labels(dimensions);
+            let external = labels(external);
             let group = Group { family, dimensions, external, ..Group::default() };
             let mut w = Writer::new();
             group.encode(&mut w);

@@ -30,7 +30,7 @@ pub struct Feed {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SeriesKind {
+pub enum FeedKind {
     Spans,
     /// All series that are not made from spans.
     Samples,
@@ -59,7 +59,7 @@ impl Feed {
     }
 
     /// Adds a series. Returns whether the feed has changed.
-    pub fn add(&mut self, tenant: &Tenant, kind: SeriesKind, labels: &[(&str, &str)]) -> bool {
+    pub fn add(&mut self, tenant: &Tenant, kind: FeedKind, labels: &[(&str, &str)]) -> bool {
         if !self.tenants.contains_key(tenant) {
             self.tenants.insert(tenant.clone(), TenantFeed::default());
         }
@@ -144,7 +144,7 @@ impl Feed {
     pub fn series(
         &self,
         tenant: &Tenant,
-        kind: SeriesKind,
+        kind: FeedKind,
     ) -> impl Iterator<Item = &Arc<LabelValues>> + use<'_> {
         let listed = self.tenants.get(tenant).into_iter().chain([&self.others]);
         listed.filter_map(move |series| series.0[kind as usize].as_ref())
@@ -293,7 +293,7 @@ mod tests {
     }
 
     fn covers(feed: &Feed, tenant: &Tenant, labels: &[(&str, &str)]) -> bool {
-        feed.series(tenant, SeriesKind::Samples).any(|series| series.covers(labels))
+        feed.series(tenant, FeedKind::Samples).any(|series| series.covers(labels))
     }
 
     #[test]
@@ -303,7 +303,7 @@ mod tests {
             for service in 0..services {
                 let labels =
                     [("region", "eu"), (Feed::SERVICE, &format!("a-service-{service:07}"))];
-                feed.add(&tenant(number), SeriesKind::Samples, &labels);
+                feed.add(&tenant(number), FeedKind::Samples, &labels);
             }
         }
         feed.limit();
@@ -316,7 +316,7 @@ mod tests {
     fn too_many_tenants_become_any_tenant() {
         let mut feed = Feed::default();
         for number in 0..5000 {
-            feed.add(&tenant(number), SeriesKind::Samples, &[("region", "eu")]);
+            feed.add(&tenant(number), FeedKind::Samples, &[("region", "eu")]);
         }
         feed.limit();
         let feed = Feed::decode(&feed.encode()).unwrap();
@@ -334,7 +334,7 @@ mod tests {
             for series in &reports {
                 let mut report = Feed::default();
                 for (number, labels) in series {
-                    report.add(&tenant(*number), SeriesKind::Samples, &pairs(labels));
+                    report.add(&tenant(*number), FeedKind::Samples, &pairs(labels));
                 }
                 report.limit();
                 stored.merge(&Feed::decode(&report.encode()).unwrap());

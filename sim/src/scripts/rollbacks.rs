@@ -59,8 +59,10 @@ pub(super) async fn a_core_reverted_to_when_it_was_alone_rejoins(cores: &Cores) 
 
     reverted.setup.config.lock().peers.clear();
     cores.revert(reverted, &snapshot);
-    until(|| reverted.machine.life().is_some_and(|life| life.cluster.membership().cores.len() == 3))
-        .await;
+    until(|| {
+        reverted.machine.life().is_some_and(|life| life.cluster.membership().cores.len() == 3)
+    })
+    .await;
     cores.send(7..=9).await;
     cores.agree_on(9).await;
     until(|| cores.in_use().all(|core| has_tenant(core, "shop"))).await;

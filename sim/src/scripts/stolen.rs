@@ -13,8 +13,8 @@ use tributary_admin_proto::{SetEdgeScopeRequest, TokenInfo};
 use tributary_core::CoreHandle;
 use tributary_metadata::LossCause;
 use tributary_model::{
-    BatchWriter, Delta, EdgeScope, Exemplar, Feed, Group, Labels, Layout, METRIC_NAME, SampleRow,
-    SeriesId, SeriesKind, Signal, SpanIds, Tenant, WindowEnd, codec, encode_exemplars,
+    BatchWriter, Delta, EdgeScope, Exemplar, Feed, FeedKind, Group, Labels, Layout, METRIC_NAME,
+    SampleRow, SeriesId, Signal, SpanIds, Tenant, WindowEnd, codec, encode_exemplars,
 };
 use tributary_proto::link::{
     ElectReplicas, HaReplica, Hello, Levels, ListProducers, Propose, ReportLoss, RequestKind,
@@ -325,6 +325,6 @@ fn time_ms() -> i64 {
 fn feed() -> Feed {
     let mut feed = Feed::unreported(region());
     feed.max_lag_ms = Some(one_of([0, 45_000, u32::MAX]));
-    feed.add(&Tenant::default(), SeriesKind::Spans, &[("region", region())]);
+    feed.add(&Tenant::default(), FeedKind::Spans, &[("region", region())]);
     feed
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tributary_model::{Feed, LabelValues, METRIC_NAME, Naming, SeriesKind, Tenant};
+use tributary_model::{Feed, FeedKind, LabelValues, METRIC_NAME, Naming, Tenant};
 use tributary_store::Matcher;
 
 use super::requested_series::RequestedSeries;
@@ -11,7 +11,7 @@ use super::requested_series::RequestedSeries;
 /// The series of one kind in an edge's feed, of which a selector may read some.
 #[derive(Clone, Debug)]
 pub struct FedSeries {
-    pub kind: SeriesKind,
+    pub kind: FeedKind,
     values: Arc<LabelValues>,
     /// The label that has the service.
     service: String,
@@ -28,12 +28,12 @@ impl FedSeries {
         let requested = RequestedSeries::of(matchers, naming);
         let mut selected = Vec::new();
         for (kind, service) in
-            [(SeriesKind::Spans, naming.service.as_str()), (SeriesKind::Samples, Feed::SERVICE)]
+            [(FeedKind::Spans, naming.service.as_str()), (FeedKind::Samples, Feed::SERVICE)]
         {
             for values in feed.series(tenant, kind) {
                 let may_have_name = match kind {
-                    SeriesKind::Spans => requested.any_span_metric(),
-                    SeriesKind::Samples => {
+                    FeedKind::Spans => requested.any_span_metric(),
+                    FeedKind::Samples => {
                         !requested.names_built_in_metric() || values.get(METRIC_NAME).is_some()
                     }
                 };

@@ -136,7 +136,7 @@ fn warning(edge: &str, watermark: TimeMs, requested_to: TimeMs) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use tributary_model::{Feed, SeriesKind, Tenant};
+    use tributary_model::{Feed, FeedKind, Tenant};
     use tributary_proto::{BootId, ProducerId};
 
     use super::*;
@@ -154,8 +154,8 @@ mod tests {
     fn lag_of(tenant: &str, selector: &str, behind_s: i64) -> (i64, bool) {
         let mut feed = Feed::default();
         let shop = Tenant::new("shop").unwrap();
-        feed.add(&shop, SeriesKind::Spans, &[("region", "far"), (Feed::SERVICE, "pay")]);
-        feed.add(&shop, SeriesKind::Samples, &[("__name__", "up"), ("job", "node")]);
+        feed.add(&shop, FeedKind::Spans, &[("region", "far"), (Feed::SERVICE, "pay")]);
+        feed.add(&shop, FeedKind::Samples, &[("__name__", "up"), ("job", "node")]);
         let feed = Arc::new(feed);
         let options = Options { feed: Arc::new(move |_| feed.clone()), ..Options::default() };
         let live = [(producer(1), NOW_MS - 5000), (producer(2), NOW_MS - 1000 * behind_s)];

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_model::{Feed, METRIC_NAME, Naming, SeriesKind, Tenant};
+use tributary_model::{Feed, FeedKind, METRIC_NAME, Naming, Tenant};
 use tributary_query::span_series::FedSeries;
 use tributary_query::{Lineage, Source};
 use tributary_store::{MatchOp, Matcher};
@@ -70,7 +70,7 @@ impl Lineages {
             let series = FedSeries::select(feed, &self.tenant, &source.matchers, naming);
             // Otherwise an edge of release 0.1.0 would hold every alert on samples of every tenant.
             let is_known =
-                |series: &FedSeries| series.kind == SeriesKind::Spans || feed.max_lag_ms.is_some();
+                |series: &FedSeries| series.kind == FeedKind::Spans || feed.max_lag_ms.is_some();
             fed.extend(series.into_iter().filter(is_known).map(|series| (source.clone(), series)));
         }
         fed

@@ -20,7 +20,7 @@ use tributary_core::{Core, CoreHandle, Environment};
 use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::MetadataCommand;
 use tributary_model::{
-    DeltaSet, Feed, Group, GroupContent, Labels, Layout, SeriesKind, SpanKind, StatusCode, Tenant,
+    DeltaSet, Feed, FeedKind, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant,
     WindowEnd, rfc3339,
 };
 use tributary_proto::{
@@ -197,7 +197,7 @@ impl World {
         let mut feed = Feed::default();
         feed.max_lag_ms = Some(13_000);
         for service in services {
-            feed.add(&Tenant::default(), SeriesKind::Spans, &[(Feed::SERVICE, service)]);
+            feed.add(&Tenant::default(), FeedKind::Spans, &[(Feed::SERVICE, service)]);
         }
         let put =
             MetadataCommand::PutFeed { id: EdgeId([edge; 16]).to_string(), feed: feed.into() };

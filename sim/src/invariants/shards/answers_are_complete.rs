@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tracing::debug;
 use tributary_core::CoreHandle;
-use tributary_model::{Feed, SeriesKind, Tenant};
+use tributary_model::{Feed, FeedKind, Tenant};
 use tributary_proto::Timeline;
 use tributary_query::source::MAX_HOLD_MS;
 use tributary_query::{Engine, Params, Value};
@@ -75,7 +75,7 @@ impl Excuses {
         for (id, member) in &metadata.edges {
             let edge = id.parse().expect("a valid id");
             let feed = metadata.feed(edge);
-            let has_markers = feed.series(&tenant, SeriesKind::Spans).any(|series| {
+            let has_markers = feed.series(&tenant, FeedKind::Spans).any(|series| {
                 let services = series.get(Feed::SERVICE);
                 services.is_none_or(|names| names.iter().any(|name| name.starts_with("request-")))
             });

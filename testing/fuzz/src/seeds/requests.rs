@@ -4,8 +4,8 @@ use prost::Message;
 use prost::encoding::{int64, uint32};
 use tributary_link::compression::Compressor;
 use tributary_model::{
-    BatchWriter, Delta, DeltaSet, Feed, Group, GroupContent, Layout, RequestSamplesBuilder,
-    SeriesKind, Tenant, WindowEnd,
+    BatchWriter, Delta, DeltaSet, Feed, FeedKind, Group, GroupContent, Layout,
+    RequestSamplesBuilder, Tenant, WindowEnd,
 };
 use tributary_proto::link::{Hello, LinkRequest, Propose, ProposeBundle, RequestKind};
 use tributary_proto::{
@@ -87,7 +87,7 @@ pub(super) fn link_frames() -> Vec<Vec<u8>> {
     let propose =
         |payload| frame(RequestKind::Propose(Propose::default()), &encode_message(&batch(payload)));
     let mut feed = Feed::default();
-    feed.add(&Tenant::default(), SeriesKind::Spans, &[("region", "eu"), (Feed::SERVICE, "pay")]);
+    feed.add(&Tenant::default(), FeedKind::Spans, &[("region", "eu"), (Feed::SERVICE, "pay")]);
     let hello = Hello { feed: Some(feed.encode().into()), ..Hello::default() };
     let hello = frame(RequestKind::Hello(hello), &[]);
     // The larger batch is compressed.

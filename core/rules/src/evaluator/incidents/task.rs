@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info, warn};
 use tributary_incidents::{Present, Priority, Progress, Reader, STEP_MS, Watcher};
 use tributary_metadata::DocumentChanges;
-use tributary_model::{SeriesKind, Tenant};
+use tributary_model::{FeedKind, Tenant};
 use tributary_query::source::SourceError;
 use tributary_query::span_series::EdgeWatermark;
 use tributary_runtime::poll_off_runtime;
@@ -138,9 +138,8 @@ impl IncidentTask {
         self.has_all_shards = freshness.has_all_shards;
         let is_read = freshness.has_all_shards || !freshness.edges.is_empty();
         let mut freshness = freshness.for_tenant(&self.tenant);
-        let has_spans = |edge: &EdgeWatermark| {
-            edge.feed.series(&self.tenant, SeriesKind::Spans).next().is_some()
-        };
+        let has_spans =
+            |edge: &EdgeWatermark| edge.feed.series(&self.tenant, FeedKind::Spans).next().is_some();
         let edges = std::mem::take(&mut freshness.edges).into_iter();
         let edges =
             edges.filter(|edge| Delay::of(edge, &freshness) == Delay::OnTime || has_spans(edge));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tributary_model::{Feed, Labels, SeriesKind, Tenant, rfc3339};
+use tributary_model::{Feed, FeedKind, Labels, Tenant, rfc3339};
 use tributary_query::span_series::EdgeWatermark;
 
 use crate::definition::ALERT_NAME;
@@ -82,8 +82,8 @@ fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -
                 .into(),
         ),
         ("edges", edge_names),
-        ("services", names(SeriesKind::Spans, Feed::SERVICE)),
-        ("jobs", names(SeriesKind::Samples, "job")),
+        ("services", names(FeedKind::Spans, Feed::SERVICE)),
+        ("jobs", names(FeedKind::Samples, "job")),
     ];
     Notification {
         tenant: tenant.clone(),
