@@ -5,38 +5,32 @@
 //!
 //! An edge may be stolen, so each request is confined to its scope (decision 0113).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
+mod proposals;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::FuturesUnordered;
-use futures::{StreamExt, TryFutureExt, TryStreamExt};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_link::PeerIdentity;
 use tributary_metadata::{ClusterMetadata, EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_model::codec::DecodeError;
-use tributary_model::{EdgeScope, Feed, Tenant, is_filtered};
+use tributary_model::{EdgeScope, Feed, Tenant};
 use tributary_proto::link::{
-    BundleResponse, CommandResponse, CopyUpdate, ElectReplicas, Empty, Hello, HelloResponse,
-    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, RequestKind, ResponseKind,
-    ShareDecisions, ShareNames, UpdateCopy, Watch, WatchResponse,
+    CopyUpdate, ElectReplicas, Empty, Hello, HelloResponse, Levels, ListProducers, ReportLoss,
+    RequestKind, ResponseKind, ShareDecisions, ShareNames, UpdateCopy, Watch, WatchResponse,
 };
-use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards};
-use tributary_raft::{ChangeError, Cluster, ReplicationError};
-use tributary_runtime::off_runtime_if_large;
+use tributary_proto::{EdgeId, ReplicaElector, ShardId, Shards};
+use tributary_raft::{ChangeError, Cluster};
 use tributary_store::DeleteRequest;
-use tributary_wal::message::{decode_message, inflated_bundle_bytes, inflated_bytes};
-use tributary_wal::packed_bundle::messages_of;
 
-use super::accounts::EdgeAccount;
-use super::redirects::Redirects;
-use super::row_filter::{RowFilter, row_check};
-use super::throttle::{MESSAGE_BYTES, Throttled};
 use crate::control::Control;
+use crate::edges::accounts::EdgeAccount;
+use crate::edges::redirects::Redirects;
+use crate::edges::throttle::Throttled;
 use crate::ha_pairs::HaPairs;
 use crate::status::EdgeReport;
 
@@ -299,40 +293,6 @@ impl<'a> EdgeService<'a> {
         Ok(metadata.tenant_registry.for_edge(scope).encode())
     }
 
-    async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<ResponseKind> {
-        self.admit_bytes(inflated_bytes(&encoded).max(encoded.len()), 1).await?;
-        let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
-        let message = message.map_err(unreadable)?;
-        self.admit(&request.cluster, message.producer().edge).await?;
-        let mut answers = self.propose_to(request.shard, vec![message]).await?;
-        Ok(ResponseKind::Propose(answers.remove(0)))
-    }
-
-    async fn propose_bundle(&self, request: ProposeBundle, bulk: Bytes) -> Answered<ResponseKind> {
-        let malformed = || EdgeRejection::Rejected("the bundle is malformed".into());
-        let runs = request.shards.chunk_by(u32::eq).count();
-        if !(1..=self.cluster.store().shards().into()).contains(&runs) {
-            self.check_cluster(&request.cluster)?;
-            return Err(malformed());
-        }
-        let count = request.shards.len();
-        if !request.is_packed && count > runs {
-            return Err(malformed());
-        }
-        let bytes =
-            if request.is_packed { bulk.len() } else { inflated_bundle_bytes(&bulk, count) };
-        self.admit_bytes(bytes.max(bulk.len()), count).await?;
-        let messages = off_runtime_if_large(bytes, || messages_of(&request, &bulk));
-        let messages = messages.map_err(unreadable)?;
-        let edge = messages[0].producer().edge;
-        if messages.iter().any(|message| message.producer().edge != edge) {
-            return Err(malformed());
-        }
-        self.admit(&request.cluster, edge).await?;
-        let answers = self.propose_to_each(&request.shards, messages).await?;
-        Ok(ResponseKind::ProposeBundle(BundleResponse { answers }))
-    }
-
     async fn share_decisions(&self, request: ShareDecisions) -> Answered<ResponseKind> {
         self.check_serving()?;
         self.check_quorum()?;
@@ -408,104 +368,6 @@ impl<'a> EdgeService<'a> {
 
     fn shard(&self, number: u32) -> Answered<ShardId> {
         self.cluster.shard(number).map_err(|error| EdgeRejection::Rejected(error.to_string()))
-    }
-
-    /// Gives up on shards that take much longer than most, since the edge waits for all of them.
-    async fn propose_to_each(
-        &self,
-        shards: &[u32],
-        messages: Vec<ProducerMessage>,
-    ) -> Answered<Vec<CommandResponse>> {
-        let mut messages = messages.into_iter();
-        let runs = Vec::from_iter(shards.chunk_by(u32::eq));
-        let mut waiting = FuturesUnordered::new();
-        for (position, run) in runs.iter().enumerate() {
-            let own = messages.by_ref().take(run.len()).collect();
-            waiting.push(self.propose_to(run[0], own).map_ok(move |answers| (position, answers)));
-        }
-        let mut by_run: BTreeMap<_, _> =
-            waiting.by_ref().take(runs.len().div_ceil(2)).try_collect().await?;
-        let mut others = pin!(waiting.take_until(sleep(ProposeBundle::STRAGGLER_TIMEOUT)));
-        while let Some((position, answers)) = others.try_next().await? {
-            by_run.insert(position, answers);
-        }
-        let mut answers = Vec::new();
-        for (position, run) in runs.iter().enumerate() {
-            let shard = self.shard(run[0])?;
-            let is_slow = || unavailable(shard, "it is slow".into(), run.len());
-            answers.extend(by_run.remove(&position).unwrap_or_else(is_slow));
-        }
-        Ok(answers)
-    }
-
-    /// Proposes one message or a run of batches, and returns the response to each.
-    async fn propose_to(
-        &self,
-        shard: u32,
-        mut messages: Vec<ProducerMessage>,
-    ) -> Answered<Vec<CommandResponse>> {
-        let shard = self.shard(shard)?;
-        let count = messages.len();
-        let proposed = async {
-            // A message that is refused ends the run. Those in front of it are proposed.
-            let mut refusal = None;
-            for (position, message) in messages.iter_mut().enumerate() {
-                if let Err(error) = Box::pin(self.confine(shard, message)).await {
-                    refusal = Some((position, error));
-                    break;
-                }
-            }
-            let mut answers = match &messages[..refusal.as_ref().map_or(count, |(at, _)| *at)] {
-                [] => Vec::new(),
-                [message] => vec![self.cluster.propose(shard, message.clone()).await],
-                batches => self.cluster.propose_run(shard, batches).await,
-            };
-            if let Some((_, error)) = refusal {
-                answers.resize(count, Err(error));
-            }
-            answers
-        };
-        tokio::select! {
-            biased;
-            () = self.cluster.await_unavailable(shard) => {
-                self.check_quorum()?;
-                Ok(unavailable(shard, ReplicationError::NoLeader.to_string(), count))
-            }
-            answers = proposed => {
-                let progress = self.cluster.progress(shard);
-                let response = |answer: Result<_, _>| CommandResponse {
-                    progress: answer.is_ok().then_some(progress),
-                    ..answer.into()
-                };
-                Ok(answers.into_iter().map(response).collect())
-            }
-        }
-    }
-
-    async fn admit_bytes(&self, bytes: usize, messages: usize) -> Answered<()> {
-        let Some(scope) = self.scope() else { return Ok(()) };
-        let bytes = bytes + messages * MESSAGE_BYTES;
-        Ok(self.account.throttle.admit_bytes(scope.max_rate, bytes).await?)
-    }
-
-    /// Checks the producer of a message, and removes its rows outside the scope.
-    async fn confine(
-        &self,
-        shard: ShardId,
-        message: &mut ProducerMessage,
-    ) -> Result<(), ProposeError> {
-        let EdgeAccount { throttle, known_ids: known } = &*self.account;
-        let EdgeService { cluster, peer, .. } = *self;
-        if matches!(message, ProducerMessage::Batch(batch) if is_filtered(&batch.payload)) {
-            return Err(ProposeError::Malformed {
-                shard,
-                reason: "only cores filter batches".into(),
-            });
-        }
-        let admitted = throttle.admit_producer(cluster, shard, message.producer()).await;
-        admitted.map_err(|error| ProposeError::Unavailable { shard, reason: error.to_string() })?;
-        let Some(check) = row_check(&self.arrival, &peer.name) else { return Ok(()) };
-        RowFilter { cluster, edge: &peer.name, check, known, throttle, shard }.apply(message).await
     }
 
     /// Checks that this core takes the messages of an edge.
@@ -649,10 +511,6 @@ pub(crate) fn is_removed(cluster: &Cluster, edge: &PeerIdentity) -> bool {
     let key = edge.key.to_string();
     cluster.metadata().registrations.ended.contains_key(&key)
         || cluster.membership().has_revoked(&key)
-}
-
-fn unavailable(shard: ShardId, reason: String, messages: usize) -> Vec<CommandResponse> {
-    vec![Err(ProposeError::Unavailable { shard, reason }).into(); messages]
 }
 
 fn unreadable(error: DecodeError) -> EdgeRejection {
