@@ -30,9 +30,8 @@ pub(super) enum Failure {
 
 impl Failure {
     /// Whether the same chunk may succeed once the cluster has recovered.
-    pub(super) fn is_transient(&self) -> bool {
+    pub(super) fn is_fault_of_cluster(&self) -> bool {
         match self {
-            Failure::Incomplete(_) => true,
             Failure::Write(WriteError::Shard(error)) => error.is_retryable(),
             Failure::Evaluation(EvaluationError::Query(QueryError::Source(error))) => {
                 matches!(error, SourceError::Store(_) | SourceError::Lost(_))

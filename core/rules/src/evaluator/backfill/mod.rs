@@ -41,7 +41,8 @@ const SMALL_CHUNK_POINTS: usize = 200_000;
 const QUICK_CHUNK: Duration = Duration::from_secs(1);
 /// The least time between two saves of the progress.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
-/// How often a backfill for late edges is retried during a fault. No operator would order it again.
+/// How often a backfill for late edges is retried while its data is incomplete. During a fault of
+/// the cluster it is retried without limit, since no operator would order it again.
 const HEALING_RETRIES: u32 = 120;
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 /// The tenants that are healed at the same time, so that a long backlog does not delay all others.
@@ -181,7 +182,10 @@ impl BackfillTask<'_> {
             let chunk = Steps { start, end: last_ms.min(start + (steps - 1) * step), step };
             match fill.fill(chunk, chunk.end == last_ms).await {
                 Err(Failure::TooLarge(_)) if steps > 1 => steps /= 2,
-                Err(failure) if failure.is_transient() && retries > 0 => {
+                Err(failure) if self.order.heals() && failure.is_fault_of_cluster() => {
+                    sleep(RETRY_BACKOFF).await;
+                }
+                Err(Failure::Incomplete(_)) if retries > 0 => {
                     retries -= 1;
                     sleep(RETRY_BACKOFF).await;
                 }
