@@ -106,6 +106,8 @@ mod tests {
             formatted("sum  by(a)(rate(b{c='d'}[ 5m ]))/2"),
             r#"sum by (a) (rate(b{c="d"}[5m])) / 2"#
         );
+        let with_patterns = r#"topk(scalar(a{b=~"\\d"}), c{d!~"/{id}"})"#;
+        assert_eq!(formatted(with_patterns), with_patterns);
         let long = "sum by (service_name) (rate(llm_traces_span_metrics_calls_total{region=\"north\"}[5m]))";
         let expected = format!("  {long}\n/\n  {long}");
         assert_eq!(formatted(&format!("{long}/{long}")), expected);

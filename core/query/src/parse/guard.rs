@@ -6,16 +6,24 @@
 //! and operators, and the parser recurses that deep. That is a small part of a 2 MiB stack, in a
 //! debug build too.
 //!
-//! Two things are changed in the text first. Comments are removed, since the lexer recurses for
-//! each of them. Strings in backquotes become strings in double quotes: in PromQL a backslash in
-//! backquotes has no special meaning, but the parser treats it as an escape.
+//! The text is changed where the parser differs from Prometheus:
+//!
+//! * Comments are removed, since the lexer recurses for each of them.
+//! * Strings in backquotes become strings in double quotes. In PromQL a backslash in backquotes has
+//!   no special meaning, but the parser treats it as an escape.
+//! * The regular expressions of matchers are translated from Go's dialect.
+//! * An offset of zero is removed, since the parser rejects it.
+
+use std::collections::HashMap;
+use std::ops::Range;
 
 use lrpar::{Lexeme, Lexer};
 use promql_parser::parser::lexer;
 use promql_parser::parser::token::{self, TokenId, TokenType};
-use promql_parser::util::unquote_string;
+use promql_parser::util::{escape_string, unquote_string};
 use tributary_model::Limit;
 
+use super::go_regex::from_go;
 use super::regex_budget::RegexBudget;
 use super::trim::TrimOperators;
 use crate::error::Error;
@@ -25,20 +33,30 @@ const MAX_DURATION_SECONDS: f64 = 1e10;
 /// The number of arguments of `label_replace` in front of its regular expression.
 const BEFORE_PATTERN: usize = 4;
 
-/// Returns the text for the parser, and the operators that it lacks.
-pub(super) fn check(
-    query: &str,
-    regexes: &mut RegexBudget,
-) -> Result<(String, TrimOperators), Error> {
+/// A query as the parser gets it.
+#[derive(Debug)]
+pub(super) struct CheckedQuery {
+    pub(super) text: String,
+    /// The operators that the parser lacks.
+    pub(super) trims: TrimOperators,
+    /// For each translated pattern, the one in the query.
+    pub(super) written_patterns: HashMap<String, String>,
+}
+
+pub(super) fn check(query: &str, regexes: &mut RegexBudget) -> Result<CheckedQuery, Error> {
     Limit::QUERY_BYTES.check(query.len())?;
     let mut trims = TrimOperators::default();
-    let text = normalize(query, &mut trims)?;
+    let mut text = normalize(query, &mut trims)?;
     let mut guard = Guard::default();
     for lexeme in lexer(&text).map_err(Error::Parse)?.iter().flatten() {
-        let span = lexeme.span();
-        guard.token(lexeme.tok_id(), &text[span.start()..span.end()], regexes)?;
+        let span = lexeme.span().start()..lexeme.span().end();
+        guard.token(lexeme.tok_id(), &text[span.clone()], span, regexes)?;
     }
-    Ok((text, trims))
+    let Guard { replacements, written_patterns, .. } = guard;
+    for (span, replacement) in replacements.into_iter().rev() {
+        text.replace_range(span, &replacement);
+    }
+    Ok(CheckedQuery { text, trims, written_patterns })
 }
 
 #[derive(Default)]
@@ -48,8 +66,14 @@ struct Guard<'a> {
     operators: usize,
     /// Whether a number is a duration here.
     in_duration: bool,
+    /// Whether the last token can end an operand. Otherwise, `offset` is the name of a metric.
+    is_after_operand: bool,
+    /// Where the `offset` modifier begins whose duration comes next.
+    offset_start: Option<usize>,
     /// The texts of the two tokens before the current one, the nearer one last.
     before: [&'a str; 2],
+    replacements: Vec<(Range<usize>, String)>,
+    written_patterns: HashMap<String, String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,6 +89,7 @@ impl<'a> Guard<'a> {
         &mut self,
         id: TokenId,
         text: &'a str,
+        span: Range<usize>,
         regexes: &mut RegexBudget,
     ) -> Result<(), Error> {
         let [label, previous] = self.before;
@@ -84,14 +109,25 @@ impl<'a> Guard<'a> {
                 }
             }
             token::T_STRING if matches!(previous, "=~" | "!~") => {
-                regexes.add(label, &unquote_string(text).map_err(Error::Parse)?)?;
+                let written = unquote_string(text).map_err(Error::Parse)?;
+                let pattern = from_go(&written);
+                regexes.add(label, &pattern)?;
+                if pattern != written {
+                    let quoted = format!("\"{}\"", escape_string(&pattern));
+                    self.replacements.push((span.clone(), quoted));
+                    self.written_patterns.insert(pattern, written);
+                }
             }
             // The plan compiles this pattern, and reports its errors.
             token::T_STRING if self.open.contains(&Bracket::LabelReplace(BEFORE_PATTERN)) => {
                 regexes.add_capturing(&unquote_string(text).map_err(Error::Parse)?)?;
             }
-            token::T_DURATION => check_duration(text)?,
-            token::T_NUMBER if self.in_duration => check_duration(text)?,
+            token::T_DURATION | token::T_NUMBER if id == token::T_DURATION || self.in_duration => {
+                check_duration(text)?;
+                if let Some(start) = self.offset_start.filter(|_| is_zero(text)) {
+                    self.replacements.push((start..span.end, String::new()));
+                }
+            }
             token::T_OFFSET | token::T_AT | token::T_LOR => self.operators += 1,
             _ => self.operators += usize::from(TokenType::new(id).is_operator() && !in_matchers),
         }
@@ -100,6 +136,13 @@ impl<'a> Guard<'a> {
             token::T_ADD | token::T_SUB => self.in_duration,
             _ => false,
         };
+        self.offset_start = match id {
+            token::T_OFFSET => self.is_after_operand.then_some(span.start),
+            token::T_ADD | token::T_SUB => self.offset_start,
+            _ => None,
+        };
+        self.is_after_operand = !TokenType::new(id).is_operator()
+            && ![token::T_LEFT_PAREN, token::T_COMMA].contains(&id);
         self.before = [previous, text];
         Limit::QUERY_NESTING.check(self.open.len())?;
         Ok(Limit::QUERY_OPERATORS.check(self.operators)?)
@@ -161,6 +204,11 @@ fn check_duration(token: &str) -> Result<(), Error> {
     if fits { Ok(()) } else { Err(Error::Duration(token.into())) }
 }
 
+/// Whether a duration is zero, as `0`, `0.0` and `0h0m` are.
+fn is_zero(duration: &str) -> bool {
+    duration.starts_with('0') && duration.chars().all(|c| "0.ywdhms".contains(c))
+}
+
 fn double_quoted(raw: &str) -> String {
     let mut quoted = String::with_capacity(raw.len() + 2);
     quoted.push('"');
@@ -183,7 +231,7 @@ mod tests {
     use super::*;
 
     fn checked(query: &str) -> Result<String, Error> {
-        check(query, &mut RegexBudget::default()).map(|(text, _)| text)
+        check(query, &mut RegexBudget::default()).map(|checked| checked.text)
     }
 
     fn passes(query: &str) -> bool {
@@ -225,7 +273,7 @@ mod tests {
         assert_eq!(exceeded(&matchers("b", 129)), Some(Limit::REGEXES));
         assert_eq!(exceeded(&matchers("x{20000}", 64)), Some(Limit::REGEX_BYTES));
         assert!(!passes(&matchers("(((a{50}){50}){50}){50}", 1)));
-        for class in [r"\p{Any}", r"[\s\S]", r"[\x00-\x{10FFFF}]", "[[^a]]", "[[:^alpha:]]"] {
+        for class in [r"\p{Any}", r"[\s\S]", r"[\x00-\x{10FFFF}]", "[[:^alpha:]]"] {
             let pattern = format!(")((?i){}", class.repeat(33));
             for query in
                 [matchers(&pattern, 1), format!("label_replace(a, '', '', '', (`{pattern}`))")]
@@ -237,8 +285,15 @@ mod tests {
 
     #[test]
     fn raw_strings_become_quoted_ones() {
-        let out = checked("{a=~`\\d+\"`} ").expect("passes");
-        assert_eq!(out, r#"{a=~"\\d+\""} "#);
+        let out = checked("{a=`\\d+\"`} ").expect("passes");
+        assert_eq!(out, r#"{a="\\d+\""} "#);
+    }
+
+    #[test]
+    fn offset_of_zero_is_removed() {
+        let out =
+            checked("a offset 0s + b[1m] offset -0 + offset - 0 + c offset 10").expect("passes");
+        assert_eq!(out, "a  + b[1m]  + offset - 0 + c offset 10");
     }
 
     #[test]

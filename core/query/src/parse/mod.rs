@@ -5,16 +5,18 @@
 //! stack, which aborts the process, or takes minutes. It also panics on some durations. Therefore:
 //!
 //! 1. [`guard`] counts the tokens of the parser's lexer, and rejects text that is too large for the
-//!    parser. [`regex_budget`] does so for regular expressions;
+//!    parser. [`regex_budget`] does so for regular expressions, which [`go_regex`] translates;
 //! 2. [`tree`] calls the parser, and turns a panic into an error;
 //! 3. [`selector`] converts the parser's matchers to those of the store.
 
+mod go_regex;
 mod guard;
 mod regex_budget;
 mod selector;
 mod tree;
 mod trim;
 
+pub(crate) use go_regex::from_go;
 pub use regex_budget::RegexBudget;
 pub(crate) use selector::matchers;
 pub use selector::{parse_selector, parse_selectors};

@@ -11,6 +11,7 @@ use regex_syntax::ast::{Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags, Visito
 use tributary_model::Limit;
 use tributary_store::{MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 
+use super::go_regex::from_go;
 use crate::error::Error;
 
 /// A class of many code points counts as this many if case is ignored.
@@ -38,14 +39,17 @@ impl RegexBudget {
         Ok(Limit::REGEX_BYTES.check(self.bytes)?)
     }
 
-    /// Counts a pattern whose capture groups are used. A search notes the position of each group in
-    /// each state. The caller compiles it again, and reports its errors.
-    pub fn add_capturing(&mut self, pattern: &str) -> Result<(), Error> {
-        let groups = self.add_classes(pattern)?;
-        let compiled = Matcher::new("", MatchOp::Regex, pattern);
+    /// Counts a pattern in Go's dialect whose capture groups are used, and returns its translation.
+    /// A search notes the position of each group in each state. The caller compiles it again, and
+    /// reports its errors.
+    pub fn add_capturing(&mut self, pattern: &str) -> Result<String, Error> {
+        let pattern = from_go(pattern);
+        let groups = self.add_classes(&pattern)?;
+        let compiled = Matcher::new("", MatchOp::Regex, &pattern);
         let bytes = compiled.map_or(REGEX_SIZE_LIMIT_BYTES, |compiled| compiled.regex_bytes());
         self.bytes += (bytes + groups * GROUP_BYTES) * (1 + groups);
-        Ok(Limit::REGEX_BYTES.check(self.bytes)?)
+        Limit::REGEX_BYTES.check(self.bytes)?;
+        Ok(pattern)
     }
 
     /// Returns the number of capture groups. A pattern with a syntax error has no classes, and its

@@ -87,7 +87,7 @@ mod tests {
             r#"__name__="up",a!="b",c=~"d|e",f!~"g""#
         );
         assert_eq!(parsed(r#"{"a name", "a.b"="c"}"#), r#"__name__="a name",a.b="c""#);
-        assert_eq!(parsed(r"{a=~`\d+`}"), r#"a=~"\\d+""#);
+        assert_eq!(parsed(r"{a=~`\d+`}"), r#"a=~"[0-9]+""#);
     }
 
     #[test]

@@ -1,10 +1,14 @@
 //! Calls the parser.
 
+use std::collections::HashMap;
+use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use promql_parser::parser::Expr;
+use promql_parser::label::MatchOp;
+use promql_parser::parser::{AggregateExpr, Expr};
+use promql_parser::util::visitor::{ExprVisitorMut, walk_expr_mut};
 
-use super::guard;
+use super::guard::{self, CheckedQuery};
 use super::regex_budget::RegexBudget;
 use crate::error::Error;
 
@@ -12,21 +16,22 @@ pub(crate) fn parse(query: &str) -> Result<Expr, Error> {
     parse_within(query, &mut RegexBudget::default())
 }
 
-/// Parses a query whose tree the parser is going to write.
+/// Parses a query whose tree the parser is going to write. It has the patterns as they are written.
 pub(crate) fn parse_for_display(query: &str) -> Result<Expr, Error> {
-    let tree = parse(query)?;
-    let (_, trims) = guard::check(query, &mut RegexBudget::default())?;
-    if trims.is_empty() {
-        Ok(tree)
-    } else {
-        Err(Error::Unsupported("formatting the operators </ and >/".into()))
+    let mut tree = parse(query)?;
+    let CheckedQuery { trims, written_patterns, .. } =
+        guard::check(query, &mut RegexBudget::default())?;
+    if !trims.is_empty() {
+        return Err(Error::Unsupported("formatting the operators </ and >/".into()));
     }
+    let Ok(_) = walk_expr_mut(&mut WrittenPatterns(written_patterns), &mut tree);
+    Ok(tree)
 }
 
 /// Parses one of several texts whose regular expressions share a budget.
 pub(super) fn parse_within(query: &str, regexes: &mut RegexBudget) -> Result<Expr, Error> {
     let parse = || {
-        let (text, trims) = guard::check(query, regexes)?;
+        let CheckedQuery { text, trims, .. } = guard::check(query, regexes)?;
         let mut tree = promql_parser::parser::parse(&text).map_err(Error::Parse)?;
         trims.restore(&mut tree).map(|()| tree)
     };
@@ -34,6 +39,33 @@ pub(super) fn parse_within(query: &str, regexes: &mut RegexBudget) -> Result<Exp
     // this query. The parser has no state that a panic could corrupt.
     catch_unwind(AssertUnwindSafe(parse))
         .map_err(|_| Error::Parse("the parser failed on this query".into()))?
+}
+
+/// Replaces the translated patterns in a tree.
+struct WrittenPatterns(HashMap<String, String>);
+
+impl ExprVisitorMut for WrittenPatterns {
+    type Error = Infallible;
+
+    fn pre_visit(&mut self, expr: &mut Expr) -> Result<bool, Infallible> {
+        let selector = match expr {
+            Expr::VectorSelector(selector) => selector,
+            Expr::MatrixSelector(matrix) => &mut matrix.vs,
+            // The walk leaves out parameters.
+            Expr::Aggregate(AggregateExpr { param: Some(parameter), .. }) => {
+                return walk_expr_mut(self, parameter);
+            }
+            _ => return Ok(true),
+        };
+        for matcher in &mut selector.matchers.matchers {
+            if let MatchOp::Re(_) | MatchOp::NotRe(_) = matcher.op
+                && let Some(written) = self.0.get(&matcher.value)
+            {
+                matcher.value.clone_from(written);
+            }
+        }
+        Ok(true)
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use tributary_model::{Labels, Limit, LimitExceeded};
 use tributary_store::REGEX_SIZE_LIMIT_BYTES;
 
 use crate::error::Error;
+use crate::parse::from_go;
 
 /// How a label is computed from others.
 #[derive(Clone, Debug)]
@@ -37,7 +38,7 @@ impl Relabel {
         };
         let regex = Regex::builder()
             .configure(Regex::config().nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
-            .build(&format!("^(?s:{pattern})$"));
+            .build(&format!("^(?s:{})$", from_go(&pattern)));
         let regex = regex.map_err(|e| invalid(e.to_string()))?;
         if to.is_empty() {
             return Err(Error::Function(

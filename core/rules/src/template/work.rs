@@ -85,8 +85,8 @@ pub(super) fn format(arguments: &[Value]) -> Result<Value> {
 /// text.
 pub(super) fn regex(pattern: &str, input: &str) -> Result<Regex> {
     let mut budget = RegexBudget::default();
-    budget.add_capturing(pattern).map_err(fail)?;
+    let pattern = budget.add_capturing(pattern).map_err(fail)?;
     // At worst, a search visits the whole automaton for each byte.
     charge(REGEX_UNITS * (1 + budget.classes) + budget.bytes / 8 * (1 + input.len() / 64))?;
-    Regex::new(pattern).map_err(fail)
+    Regex::new(&pattern).map_err(fail)
 }
