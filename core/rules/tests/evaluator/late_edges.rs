@@ -68,7 +68,7 @@ impl Story {
     async fn heals(&self, until_s: i64) -> String {
         let undisturbed = Story { failures: self.failures.clone(), ..Story::default() };
         let expected = undisturbed.run(until_s).await.values(ALL_RESULTS, until_s - 30).await;
-        let world = self.run(until_s).await;
+        let world = Box::pin(self.run(until_s)).await;
         let found = world.values(ALL_RESULTS, until_s - 30).await;
         let differences = Vec::from_iter(found.symmetric_difference(&expected).take(9));
         assert!(differences.is_empty(), "{differences:?}");
