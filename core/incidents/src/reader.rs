@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError, SpanSource,
 };
 use tributary_query::{FineHistogram, HistogramSeries, Steps};
 use tributary_store::{MatchOp, Matcher};
@@ -23,7 +23,7 @@ pub struct Period {
 
 /// Reads the spans of a tenant that some matchers select.
 pub struct Reader<'a> {
-    pub source: &'a dyn SeriesSource,
+    pub source: &'a dyn SpanSource,
     pub tenant: &'a Tenant,
     pub naming: &'a Naming,
     pub matchers: Vec<Matcher>,
@@ -168,11 +168,7 @@ impl Reader<'_> {
         by_step: bool,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
         let request = self.request((scope, Metric::Buckets), grouping, ranges);
-        let found = if by_step {
-            self.source.fine_histograms(&request).await?
-        } else {
-            self.source.fine_totals(&request).await?
-        };
+        let found = self.source.fine_histograms(&request, by_step).await?;
         self.warn(found.warnings);
         Ok(found.series)
     }

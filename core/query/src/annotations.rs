@@ -36,11 +36,21 @@ impl Annotations {
         );
     }
 
-    pub(crate) fn possible_non_counter(&mut self, metric: &str) {
-        self.inform(format!(
-            "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: \
-             {metric:?}"
-        ));
+    /// Adds an info if a metric has a name, and it is not that of a counter.
+    pub(crate) fn check_counter_name(&mut self, metric: &str) {
+        let endings = ["_total", "_sum", "_count", "_bucket"];
+        if !metric.is_empty() && !endings.iter().any(|ending| metric.ends_with(ending)) {
+            self.inform(format!(
+                "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: \
+                 {metric:?}"
+            ));
+        }
+    }
+
+    pub(crate) fn classic_buckets_beside_stored(&mut self) {
+        let text = "the selector also matches stored series: where they add to a result, it is \
+                    interpolated between the values of le, without the fine buckets";
+        self.infos.insert(text.into());
     }
 
     pub(crate) fn hidden_series(&mut self, labels: &Labels) {

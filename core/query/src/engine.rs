@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
+use promql_parser::parser::Expr;
 use promql_parser::parser::value::ValueType;
 use tokio::sync::Mutex;
 use tracing::debug_span;
@@ -18,13 +19,14 @@ use crate::annotations::Annotations;
 use crate::answer::{QueryResult, RangeSeries, Sample, Value};
 use crate::error::Error;
 use crate::eval::{
-    Evaluation, Frame, KeyOf, Meter, Outcome, Progress, Samples, Selected, is_stale, order, prepare,
+    Evaluation, Frame, Instruction, KeyOf, Meter, Operand, Progress, Samples, SelectorRanges,
+    is_stale, order, prepare, wrong_operands,
 };
 use crate::fetcher::Fetcher;
 use crate::memory::MemoryCheck;
 use crate::options::Options;
 use crate::parse::parse;
-use crate::plan::{KeptFirst, Plan, compile};
+use crate::plan::{KeptFirst, Op, Plan, PlanStep, Root, Scan, compile};
 use crate::report::TARGET;
 use crate::source::{Grouping, MAX_HOLD_MS, Selection, Series, SeriesSource, TimeMs};
 use crate::steps::Steps;
@@ -50,6 +52,19 @@ impl Engine {
         &self.options
     }
 
+    /// The plan with which a query runs at these times.
+    pub fn plan(&self, query: &str, steps: Steps) -> Result<Vec<PlanStep>, Error> {
+        let mut described = Vec::new();
+        self.plan_of(&parse(query)?, steps)?.describe(0, &mut described);
+        Ok(described)
+    }
+
+    fn plan_of(&self, expr: &Expr, steps: Steps) -> Result<Plan, Error> {
+        let mut plan = compile(expr, steps)?;
+        plan.rewrite(&self.options);
+        Ok(plan)
+    }
+
     /// Evaluates an instant query.
     pub fn instant<'a>(
         &'a self,
@@ -63,20 +78,27 @@ impl Engine {
             let steps = Steps::instant(time);
             steps.check(self.options.max_points)?;
             let parsing = debug_span!(target: TARGET, "parse");
-            let expr = parse(query)?;
-            let plan = compile(&expr, steps)?;
+            let plan = self.plan_of(&parse(query)?, steps)?;
             drop(parsing);
-            let sorted_by = plan.sorted_by.clone();
             let work = Work::new(&self.options, source, tenant, params);
-            let (outcome, notes) = work.evaluate(plan, steps).await?;
-            let _sorting = debug_span!(target: TARGET, "sort");
-            let value = match outcome {
-                Outcome::Text(text) => Value::String(time, text),
-                Outcome::Matrix(matrix) => Value::Matrix(matrix),
-                Outcome::Scalar(values) => {
-                    Value::Scalar(time, values.first().copied().unwrap_or(f64::NAN))
+            let (value, notes) = match &plan.root {
+                Root::Text(text) => (Value::String(time, text.clone()), Annotations::default()),
+                Root::Samples => {
+                    let (program, notes) = work.in_time(work.fetch(&plan, steps)).await?;
+                    (Value::Matrix(raw_samples(&program, &work.meter)?), notes)
                 }
-                Outcome::Vector(frame) => Value::Vector(vector(frame, time, sorted_by.as_ref())),
+                Root::Program => {
+                    let (result, notes) = work.in_time(work.run(&plan, steps)).await?;
+                    let _sorting = debug_span!(target: TARGET, "sort");
+                    let value = match result {
+                        Operand::Scalar(values) => Value::Scalar(time, values[0]),
+                        other => {
+                            let frame = other.into_frame(&work.meter)?;
+                            Value::Vector(vector(frame, time, plan.sorted_by.as_ref()))
+                        }
+                    };
+                    (value, notes)
+                }
             };
             Ok(work.answer(value, notes))
         })
@@ -100,28 +122,23 @@ impl Engine {
                 ValueType::String => return Err(Error::RangeQueryType("string")),
                 ValueType::Scalar | ValueType::Vector => {}
             }
-            let plan = compile(&expr, steps)?;
+            let plan = self.plan_of(&expr, steps)?;
             drop(parsing);
-            let sorts = plan.sorts;
             let work = Work::new(&self.options, source, tenant, params);
-            let (outcome, mut notes) = work.evaluate(plan, steps).await?;
+            let (result, mut notes) = work.in_time(work.run(&plan, steps)).await?;
             let _sorting = debug_span!(target: TARGET, "sort");
-            if sorts {
+            if plan.sorts {
                 notes.ineffective_sort();
             }
-            let matrix = match outcome {
-                Outcome::Scalar(values) => {
+            let matrix = match result {
+                Operand::Scalar(values) => {
                     let points = steps.iter().zip(values).collect();
                     vec![RangeSeries { points, ..RangeSeries::default() }]
                 }
-                Outcome::Vector(frame) => {
+                other => {
+                    let frame = other.into_frame(&work.meter)?;
                     work.meter.take(frame.columns.natives().repeated_points())?;
                     matrix(&frame, steps, &self.options.memory)?
-                }
-                Outcome::Matrix(_) | Outcome::Text(_) => {
-                    return Err(Error::Internal(
-                        "a range query returned neither a scalar nor an instant vector".into(),
-                    ));
                 }
             };
             Ok(work.answer(Value::Matrix(matrix), notes))
@@ -191,18 +208,17 @@ impl<'a> Work<'a> {
         QueryResult { value, warnings, infos, samples: self.meter.counts() }
     }
 
-    async fn evaluate(&self, plan: Plan, steps: Steps) -> Result<(Outcome, Annotations), Error> {
-        // The timeout takes effect when the evaluation yields.
-        let work = tokio::time::timeout(self.options.timeout, self.run(plan, steps));
-        work.await.unwrap_or(Err(Error::Timeout))
+    /// The timeout takes effect when the work yields.
+    async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        tokio::time::timeout(self.options.timeout, work).await.unwrap_or(Err(Error::Timeout))
     }
 
     /// Evaluates a query or a subquery.
-    fn run(
-        &self,
-        mut plan: Plan,
+    fn run<'b>(
+        &'b self,
+        plan: &'b Plan,
         steps: Steps,
-    ) -> BoxFuture<'_, Result<(Outcome, Annotations), Error>> {
+    ) -> BoxFuture<'b, Result<(Operand, Annotations), Error>> {
         Box::pin(async move {
             // The values of one series are computed without yielding, and a subquery may have very
             // many steps.
@@ -210,25 +226,9 @@ impl<'a> Work<'a> {
             if cells > LARGE_CELLS {
                 self.wait_as_large().await;
             }
-            let subqueries = self.subqueries(&mut plan, steps).await?;
-            let lookback = millis(self.options.lookback);
-            let fetcher = Fetcher {
-                options: self.options,
-                source: self.source,
-                tenant: self.tenant,
-                meter: &self.meter,
-                steps,
-                lookback,
-                only_complete: !self.params.latency_offset_zero,
-            };
-            let (mut data, mut notes) = fetcher.fetch(&plan.selectors).await?;
+            let (program, mut notes) = self.fetch(plan, steps).await?;
             let _evaluating = debug_span!(target: TARGET, "evaluate");
-            for (index, series, found) in subqueries {
-                self.meter.take(series.iter().map(Series::size).sum())?;
-                data[index] = Selected::Samples(prepare(series, true, &mut notes)?.into());
-                notes.merge(found);
-            }
-            let mut evaluation = Evaluation::new(plan, data, steps, lookback, self.meter.clone());
+            let mut evaluation = Evaluation::new(program, steps, self.meter.clone());
             while let Progress::More(computed) = evaluation.advance()? {
                 cells += computed;
                 if cells > LARGE_CELLS {
@@ -236,10 +236,64 @@ impl<'a> Work<'a> {
                 }
                 tokio::task::yield_now().await;
             }
-            let (outcome, found) = evaluation.finish()?;
+            let (result, found) = evaluation.finish()?;
             notes.merge(found);
-            Ok((outcome, notes))
+            Ok((result, notes))
         })
+    }
+
+    /// Returns the program of a plan, in which each scan is replaced by what it has read.
+    async fn fetch(
+        &self,
+        plan: &Plan,
+        steps: Steps,
+    ) -> Result<(Vec<Instruction>, Annotations), Error> {
+        let mut notes = Annotations::default();
+        let mut of_scans = Vec::with_capacity(plan.scans.len());
+        for scans in plan.batches(self.options.parallel_selections.max(1)) {
+            let reads = Vec::from_iter(scans.iter().map(|scan| self.fetch_scan(scan, steps)));
+            for (instructions, found) in try_join_all(reads).await? {
+                of_scans.push(instructions);
+                notes.merge(found);
+            }
+        }
+        let instructions = |op: &Op| match op {
+            Op::Scan(id) => of_scans[id.0].clone(),
+            other => vec![other.clone().into()],
+        };
+        Ok((plan.program.iter().flat_map(instructions).collect(), notes))
+    }
+
+    async fn fetch_scan(
+        &self,
+        scan: &Scan,
+        steps: Steps,
+    ) -> Result<(Vec<Instruction>, Annotations), Error> {
+        let lookback = millis(self.options.lookback);
+        let Some(subquery) = &scan.subquery else {
+            let mut fetcher = Fetcher {
+                source: self.source,
+                tenant: self.tenant,
+                meter: &self.meter,
+                scan,
+                steps,
+                lookback,
+                only_complete: !self.params.latency_offset_zero,
+                notes: Annotations::default(),
+            };
+            return Ok((fetcher.fetch().await?, fetcher.notes));
+        };
+        let step = subquery.step.unwrap_or(millis(self.options.subquery_step));
+        let substeps = scan.substeps(steps, step);
+        self.meter.take(substeps.count().saturating_mul(SAMPLES_OF_STEP))?;
+        let (result, mut notes) = self.run(&subquery.plan, substeps).await?;
+        let frame = result.into_frame(&self.meter)?;
+        self.meter.take(frame.columns.natives().repeated_points())?;
+        let series = series(&frame, substeps, &self.options.memory)?;
+        self.meter.take(series.iter().map(Series::size).sum())?;
+        let series = prepare(series, true, &mut notes)?.into();
+        let ranges = SelectorRanges::of(scan, steps, lookback);
+        Ok((vec![Instruction::Function { series, ranges, function: scan.function }], notes))
     }
 
     /// Waits for the slot in which this large query computes its next portion.
@@ -253,45 +307,29 @@ impl<'a> Work<'a> {
             }
         });
     }
+}
 
-    /// Evaluates the subqueries of a plan. Returns the series of each, with the index of its
-    /// selector.
-    async fn subqueries(
-        &self,
-        plan: &mut Plan,
-        steps: Steps,
-    ) -> Result<Vec<(usize, Vec<Series>, Annotations)>, Error> {
-        let mut all = Vec::new();
-        for (index, selector) in plan.selectors.iter_mut().enumerate() {
-            let Some(subquery) = selector.subquery.as_mut() else { continue };
-            let step = subquery.step.unwrap_or(millis(self.options.subquery_step));
-            let inner = std::mem::take(&mut *subquery.plan);
-            let substeps = selector.substeps(steps, step);
-            self.meter.take(substeps.count().saturating_mul(SAMPLES_OF_STEP))?;
-            let (outcome, notes) = self.run(inner, substeps).await?;
-            let series = match outcome {
-                Outcome::Vector(frame) => {
-                    self.meter.take(frame.columns.natives().repeated_points())?;
-                    series(&frame, substeps, &self.options.memory)?
-                }
-                Outcome::Scalar(values) => {
-                    let times = substeps.iter().collect();
-                    vec![Series {
-                        labels: Default::default(),
-                        times,
-                        values,
-                        natives: Default::default(),
-                        complete_to: None,
-                    }]
-                }
-                Outcome::Matrix(_) | Outcome::Text(_) => {
-                    return Err(Error::Internal("a subquery has no values".into()));
-                }
-            };
-            all.push((index, series, notes));
+/// Returns the samples in the range of the only evaluation time. The program is that of a range
+/// selector.
+fn raw_samples(program: &[Instruction], meter: &Meter) -> Result<Vec<RangeSeries>, Error> {
+    let [Instruction::Function { series, ranges, .. }] = program else {
+        return Err(wrong_operands());
+    };
+    let mut matrix = Vec::new();
+    for Samples { labels, times, values, natives, complete_to } in series.iter() {
+        let Some(window) = ranges.over(times, *complete_to).next() else {
+            continue;
+        };
+        meter.take(natives.repeated_points())?;
+        let mut samples = RangeSeries::default();
+        for at in (window.from..window.until).filter(|at| !is_stale(values[*at])) {
+            samples.push(times[at], values[at], natives.get(at));
         }
-        Ok(all)
+        if !samples.is_empty() {
+            matrix.push(RangeSeries { labels: labels.clone(), ..samples });
+        }
     }
+    Ok(matrix)
 }
 
 fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>) -> Vec<Sample> {

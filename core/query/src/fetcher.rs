@@ -1,229 +1,190 @@
-//! Reads the data of a query's selectors.
+//! Runs a scan, and returns the instructions that finish its partial results.
 //!
-//! The source is first asked for the result of each selector from stored samples alone. The rest is
-//! about the selectors for which it has none.
-//!
-//! Where the source computes a selector's function for its deltas, only the stored samples are
-//! selected. Mostly a selector matches just one of the two. If it matches both, the source returns
-//! partial sums or a result for each series, and the evaluation adds them to its own before it
-//! aggregates.
+//! ```text
+//! samples ─function─▶ ∪ rows of series ─aggregation─▶ ∪ partial rows ─merge─▶ statistic
+//!                                              fine histograms ─merge─▶ statistic ─▶ ∪
+//! ```
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashSet};
 
-use futures::future::try_join_all;
-use tributary_model::Tenant;
+use tracing::{Instrument, debug_span};
+use tributary_model::{Labels, Tenant};
 
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::eval::{Computed, Meter, Samples, Selected, prepare};
-use crate::options::Options;
-use crate::plan::{RangeFunction, Selector};
-use crate::source::{
-    AggregateRequest, AggregatedSeries, MAX_HOLD_MS, Series, SeriesSource, TimeMs,
-};
+use crate::eval::{Frame, Instruction, KeyOf, Meter, Operand, SelectorRanges, prepare};
+use crate::fine::{HistogramSeries, Statistic};
+use crate::plan::{Matching, Op, RangeFunction, Scan, SetOp};
+use crate::report::TARGET;
+use crate::scan::{Output, ScanRequest, ScanResult, Stage};
+use crate::source::{AggregateOp, AggregatedSeries, Aggregation, Series, SeriesSource, TimeMs};
 use crate::steps::Steps;
 
 pub(crate) struct Fetcher<'a> {
-    pub(crate) options: &'a Options,
     pub(crate) source: &'a dyn SeriesSource,
     pub(crate) tenant: &'a Tenant,
     pub(crate) meter: &'a Meter,
+    pub(crate) scan: &'a Scan,
     pub(crate) steps: Steps,
     pub(crate) lookback: TimeMs,
     /// Whether evaluation times are moved back to complete data.
     pub(crate) only_complete: bool,
+    pub(crate) notes: Annotations,
 }
 
 impl Fetcher<'_> {
-    /// Returns the data of each selector.
-    pub(crate) async fn fetch(
-        &self,
-        selectors: &[Selector],
-    ) -> Result<(Vec<Selected>, Annotations), Error> {
-        let mut notes = Annotations::default();
-        let mut computed = Vec::with_capacity(selectors.len());
-        for some in selectors.chunks(self.options.parallel_selections.max(1)) {
-            let reads = some.iter().map(|selector| self.computed_from_samples(selector));
-            for (selected, found_notes) in try_join_all(reads).await? {
-                computed.push(selected);
-                notes.merge(found_notes);
-            }
+    pub(crate) async fn fetch(&mut self) -> Result<Vec<Instruction>, Error> {
+        let scan = self.scan;
+        let mut request = scan.request(self.tenant, self.steps, self.lookback);
+        request.options.only_complete = self.only_complete;
+        let span = debug_span!(target: TARGET, "select", selector = %scan, scan = scan.number);
+        let result = self.source.scan(&request).instrument(span.clone()).await?;
+        match scan.statistic {
+            Some(statistic) => self.statistic(request, result, statistic).instrument(span).await,
+            None => self.finish(&request, result),
         }
-        let left = selectors.iter().zip(&computed).filter(|(_, computed)| computed.is_none());
-        let left = Vec::from_iter(left.map(|(selector, _)| selector));
-        let mut others = self.fetch_series(&left, &mut notes).await?.into_iter();
-        let data = computed.into_iter().filter_map(|computed| computed.or_else(|| others.next()));
-        Ok((data.collect(), notes))
     }
 
-    /// The selector's result, if it matches only stored samples and the source computes it.
-    async fn computed_from_samples(
-        &self,
-        selector: &Selector,
-    ) -> Result<(Option<Selected>, Annotations), Error> {
-        let mut notes = Annotations::default();
-        let steps = selector.steps(self.steps);
-        let Some(request) = selector.samples_request(self.tenant, steps, self.lookback) else {
-            return Ok((None, notes));
-        };
-        let Some(found) = self.source.aggregate_samples(&request).await? else {
-            return Ok((None, notes));
-        };
-        let is_partial = found.needs_aggregation;
-        let computed = self.computed(selector, found, &mut notes)?;
-        if is_partial {
-            let deltas = computed.into_frame(self.meter)?;
-            return Ok((Some(Selected::Both { stored: Arc::default(), deltas }), notes));
+    /// An output has the statistic of its fine buckets at the steps at which no other series adds
+    /// to it. At the other steps, it has that of the classic buckets of all its series.
+    async fn statistic(
+        &mut self,
+        mut request: ScanRequest,
+        mut result: ScanResult,
+        statistic: Statistic,
+    ) -> Result<Vec<Instruction>, Error> {
+        let mut fine = std::mem::take(&mut result.statistics);
+        fine.push(self.merged(std::mem::take(&mut result.histograms), statistic).await?);
+        let fine = self.frame(fine)?;
+        let has_others = !result.samples.series.is_empty()
+            || result.rows.iter().any(|rows| !rows.labels.is_empty());
+        let others = self.finish(&request, result)?;
+        if fine.rows() == 0 {
+            return Ok(of_classic_buckets(statistic, others));
         }
-        Ok((Some(Selected::Computed(computed)), notes))
+        let mut program = vec![Instruction::rows(Operand::Vector(fine))];
+        if has_others {
+            self.notes.classic_buckets_beside_stored();
+            request.options.output = Output::Values;
+            let all = self.source.scan(&request).await?;
+            let set = |op, ignored| Op::Set { op, matching: Matching::Ignoring(ignored) }.into();
+            program.extend(others);
+            program.push(set(SetOp::Unless, vec!["le".into()]));
+            program.extend(of_classic_buckets(statistic, self.finish(&request, all)?));
+            program.push(set(SetOp::Or, Vec::new()));
+        }
+        Ok(program)
     }
 
-    /// Returns the samples of each selector, and what the source computes from its deltas.
-    async fn fetch_series(
+    /// Adds up the histograms of each output, and computes their statistic.
+    async fn merged(
         &self,
-        selectors: &[&Selector],
-        notes: &mut Annotations,
-    ) -> Result<Vec<Selected>, Error> {
-        let at_once = self.options.parallel_selections.max(1);
-        let requests = Vec::from_iter(selectors.iter().map(|selector| self.request(selector)));
-        // Selectors that need the same samples share them.
-        let mut distinct = Vec::<usize>::new();
-        let mut samples_of = Vec::with_capacity(selectors.len());
-        for (index, selector) in selectors.iter().enumerate() {
-            let known = distinct.iter().position(|other| {
-                requests[*other].is_some() == requests[index].is_some()
-                    && selectors[*other].needs_same_samples(selector)
-            });
-            samples_of.push(known.unwrap_or(distinct.len()));
-            if known.is_none() {
-                distinct.push(index);
-            }
+        histograms: Vec<HistogramSeries>,
+        statistic: Statistic,
+    ) -> Result<AggregatedSeries, Error> {
+        let by = self.scan.aggregation.as_ref();
+        let key = by.map_or(KeyOf::AllBut(&[]), |by| KeyOf::from(&by.grouping));
+        let mut outputs = BTreeMap::<Labels, Vec<_>>::new();
+        for histogram in histograms {
+            let labels = Labels::from_pairs(key.key(&histogram.labels));
+            outputs.entry(labels).or_default().push(histogram);
         }
-        let mut samples = Vec::with_capacity(distinct.len());
-        for indexes in distinct.chunks(at_once) {
-            let reads =
-                indexes.iter().map(|at| self.samples(selectors[*at], requests[*at].is_some()));
-            for (found, found_notes) in try_join_all(reads).await? {
-                samples.push(found);
-                notes.merge(found_notes);
-            }
+        let steps = self.scan.steps(self.steps).count();
+        self.meter.check_capacity(outputs.len().saturating_mul(steps))?;
+        let mut rows = AggregatedSeries::default();
+        for (labels, parts) in outputs {
+            rows.labels.push(labels);
+            rows.values.extend(HistogramSeries::statistic_of_sum(&parts, steps, statistic));
+            rows.present.extend((0..steps).map(|step| parts.iter().any(|part| part.present[step])));
+            tokio::task::yield_now().await;
         }
-        let mut data = Vec::with_capacity(selectors.len());
-        for first in (0..selectors.len()).step_by(at_once) {
-            let reads = (first..selectors.len().min(first + at_once)).map(|at| {
-                self.with_deltas(selectors[at], requests[at].as_ref(), &samples[samples_of[at]])
-            });
-            for (selected, found_notes) in try_join_all(reads).await? {
-                data.push(selected);
-                notes.merge(found_notes);
-            }
-        }
-        Ok(data)
+        Ok(rows)
     }
 
-    /// The request for the selector's function and its aggregation, if the source computes it.
-    fn request(&self, selector: &Selector) -> Option<AggregateRequest> {
-        if self.options.prometheus_semantics {
-            return None;
+    /// The instructions that apply what is left of the function and the aggregation.
+    fn finish(
+        &mut self,
+        request: &ScanRequest,
+        ScanResult { mut samples, mut rows, .. }: ScanResult,
+    ) -> Result<Vec<Instruction>, Error> {
+        self.notes.add_source(&mut samples.warnings, &mut samples.infos);
+        for part in &mut rows {
+            self.notes.add_source(&mut part.warnings, &mut part.infos);
         }
-        let steps = selector.steps(self.steps);
-        let request =
-            selector.aggregate_request(self.tenant, steps, self.lookback, self.only_complete)?;
-        self.source.computes(&request).then_some(request)
-    }
-
-    async fn samples(
-        &self,
-        selector: &Selector,
-        only_stored: bool,
-    ) -> Result<(Arc<[Samples]>, Annotations), Error> {
-        let mut notes = Annotations::default();
-        if selector.subquery.is_some() {
-            return Ok((Arc::default(), notes));
-        }
-        let hold = if self.only_complete { MAX_HOLD_MS } else { 0 };
-        let selection = selector.selection(self.tenant, self.steps, self.lookback, hold);
-        let mut set = if only_stored {
-            self.source.select_stored(&selection).await?
-        } else {
-            self.source.select(&selection).await?
-        };
-        notes.add_source(&mut set.warnings, &mut set.infos);
-        self.meter.take_read(set.series.iter().map(Series::size).sum())?;
-        let samples = prepare(set.series, !self.only_complete, &mut notes)?;
-        Ok((samples.into(), notes))
-    }
-
-    /// Adds what the source computes to the selector's samples.
-    async fn with_deltas(
-        &self,
-        selector: &Selector,
-        request: Option<&AggregateRequest>,
-        samples: &Arc<[Samples]>,
-    ) -> Result<(Selected, Annotations), Error> {
-        let mut notes = Annotations::default();
-        let Some(request) = request else {
-            return Ok((Selected::Samples(Arc::clone(samples)), notes));
-        };
-        if let Some(statistic) = selector.statistic
-            && samples.is_empty()
-            && let Some(found) = self.source.statistic(request, statistic).await?
+        rows.retain(|part| !part.labels.is_empty());
+        if let ([], [only]) = (&samples.series[..], &mut rows[..])
+            && only.stage == Stage::Final
         {
-            return Ok((Selected::Statistic(self.computed(selector, found, &mut notes)?), notes));
+            if request.drops_name() {
+                only.drop_name();
+            }
+            return Ok(vec![Instruction::rows(self.operand(std::mem::take(only))?)]);
         }
-        let found = if samples.is_empty() {
-            match selector.top_k {
-                Some(top_k) => self.source.aggregate_top_k(request, top_k).await?,
-                None => self.source.aggregate(request).await?,
+        self.meter.take_read(samples.series.iter().map(Series::size).sum())?;
+        let mut samples = prepare(samples.series, !self.only_complete, &mut self.notes)?;
+        let is_aggregated =
+            |part: &AggregatedSeries| request.aggregation.is_some() && part.stage != Stage::Series;
+        let (partial, of_series): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_aggregated);
+        let mut of_series = self.frame(of_series)?;
+        if !samples.is_empty() {
+            let computed = HashSet::<_>::from_iter(&of_series.labels);
+            for hidden in samples.extract_if(.., |series| computed.contains(&series.labels)) {
+                self.notes.hidden_series(&hidden.labels);
             }
-        } else {
-            let stored = Vec::from_iter(samples.iter().map(|series| &series.labels));
-            self.source.aggregate_beside_stored(request, &stored).await?
-        };
-        let is_empty = found.labels.is_empty();
-        let is_final = samples.is_empty() && !found.needs_aggregation;
-        let mut computed = self.computed(selector, found, &mut notes)?;
-        let selected = if is_empty {
-            Selected::Samples(Arc::clone(samples))
-        } else if is_final {
-            if !request.function.is_latest() {
-                computed.drop_name();
+        }
+        let ranges = SelectorRanges::of(self.scan, self.steps, self.lookback);
+        let function = request.function;
+        let mut program = vec![Instruction::Function { series: samples.into(), ranges, function }];
+        if of_series.rows() > 0 {
+            if request.drops_name() {
+                of_series = of_series.without_names_strict()?;
             }
-            Selected::Computed(computed)
-        } else {
-            let deltas = computed.into_frame(self.meter)?;
-            let of_deltas = HashSet::<_>::from_iter(&deltas.labels);
-            let (hidden, stored): (Vec<_>, Vec<_>) =
-                samples.iter().partition(|series| of_deltas.contains(&series.labels));
-            hidden.iter().for_each(|series| notes.hidden_series(&series.labels));
-            let stored = if hidden.is_empty() {
-                Arc::clone(samples)
-            } else {
-                stored.into_iter().cloned().collect()
-            };
-            Selected::Both { stored, deltas }
-        };
-        Ok((selected, notes))
+            program.extend([Instruction::rows(Operand::Vector(of_series)), Instruction::Union]);
+        }
+        let Some(aggregation) = request.aggregation.clone() else { return Ok(program) };
+        program.push(Op::Aggregate(aggregation.clone()).into());
+        if !partial.is_empty() {
+            // No two parts have an average for the same output.
+            let op = Some(aggregation.op).filter(|op| *op != AggregateOp::Count);
+            let merge = Aggregation { op: op.unwrap_or(AggregateOp::Sum), ..aggregation };
+            program.push(Instruction::rows(Operand::Vector(self.frame(partial)?)));
+            program.push(Instruction::Merge(merge));
+        }
+        Ok(program)
     }
 
-    fn computed(
-        &self,
-        selector: &Selector,
-        mut found: AggregatedSeries,
-        notes: &mut Annotations,
-    ) -> Result<Computed, Error> {
-        notes.add_source(&mut found.warnings, &mut found.infos);
-        let steps = self.steps.count();
-        if selector.steps(self.steps).count() < steps {
-            let cells = found.values.len().saturating_mul(steps);
-            self.meter.check_capacity(cells)?;
-            found.repeat(steps);
+    /// The rows of all parts.
+    fn frame(&mut self, parts: Vec<AggregatedSeries>) -> Result<Frame, Error> {
+        let mut all = Frame::empty(self.steps.count());
+        for part in parts {
+            all.append(self.operand(part)?.into_frame(self.meter)?);
         }
-        let computed = Computed::new(found, steps, self.meter)?;
-        if selector.function.is_some_and(RangeFunction::expects_counter) {
-            computed.check_name(notes);
-        }
-        Ok(computed)
+        Ok(all)
     }
+
+    fn operand(&mut self, mut rows: AggregatedSeries) -> Result<Operand, Error> {
+        self.notes.add_source(&mut rows.warnings, &mut rows.infos);
+        if self.scan.function.is_some_and(RangeFunction::expects_counter)
+            && !rows.labels.is_empty()
+            && rows.natives.is_empty()
+        {
+            self.notes.check_counter_name(&rows.metric);
+        }
+        let steps = self.steps.count();
+        if self.scan.steps(self.steps).count() < steps {
+            self.meter.check_capacity(rows.values.len().saturating_mul(steps))?;
+            rows.repeat(steps);
+        }
+        Operand::from_source(rows, steps, self.meter)
+    }
+}
+
+/// The instructions that compute a statistic of the classic histograms that others compute.
+fn of_classic_buckets(statistic: Statistic, buckets: Vec<Instruction>) -> Vec<Instruction> {
+    let (parameters, op) = match statistic {
+        Statistic::Quantile(quantile) => (vec![quantile], Op::HistogramQuantile),
+        Statistic::Fraction(lower, upper) => (vec![lower, upper], Op::HistogramFraction),
+    };
+    let parameters = parameters.into_iter().map(|value| Op::Number(value).into());
+    parameters.chain(buckets).chain([op.into()]).collect()
 }

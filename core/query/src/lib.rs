@@ -3,15 +3,16 @@
 //! A query passes these stages. Only `fetch` waits for anything:
 //!
 //! ```text
-//! text ─parse─▶ syntax tree ─plan─▶ postfix program + selectors
-//!                                        │ fetch: SeriesSource, the only IO
-//!                                        ▼
-//!                       columns ─eval─▶ columns ─▶ QueryResult ─json─▶ what clients read
+//! text ─parse─▶ syntax tree ─compile─▶ logical plan ─rules─▶ plan: operations and scans
+//!                      ┌──────────────────────────────────────┘ fetch: SeriesSource, the only IO
+//!                      ▼
+//!               partial results ─eval─▶ columns ─▶ QueryResult ─json─▶ what clients read
 //! ```
 //!
 //! * Parsing rejects text that would overflow the stack of the underlying parser or make it panic
 //!   (`parse`).
-//! * A plan is a flat postfix program, so neither planning nor evaluation recurses (`plan`).
+//! * A plan is a value. Named rules move aggregations, quantiles and `topk` into its scans (`plan`).
+//! * A source computes as much of a scan as it can, and the engine finishes the rest (`fetcher`).
 //! * Evaluation works on columns: every operator computes the values of a series for *all*
 //!   evaluation times at once. Evaluation does no IO, and is split into portions between which the
 //!   engine yields to other tasks (`eval`).
@@ -37,7 +38,7 @@ mod options;
 mod parse;
 mod plan;
 pub mod report;
-mod samples_request;
+mod scan;
 mod several_tenants;
 mod shared_histogram;
 pub mod source;
@@ -55,7 +56,7 @@ pub use memory::{MemoryCheck, MemoryDenied, POINT_BYTES};
 pub use native_column::NativeColumn;
 pub use options::{OnLarge, Options};
 pub use parse::{RegexBudget, parse_selector, parse_selectors};
-pub use plan::{function_names, selectors};
+pub use plan::{Optimization, PlanStep, function_names, selectors};
 pub use several_tenants::SeveralTenants;
 pub use shared_histogram::SharedHistogram;
 pub use steps::Steps;

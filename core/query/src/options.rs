@@ -10,6 +10,7 @@ use tributary_model::Tenant;
 use tributary_runtime::Budget;
 
 use crate::memory::MemoryCheck;
+use crate::plan::Optimization;
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -18,6 +19,8 @@ pub struct Options {
     /// Whether deltas are treated like the samples of a scraped counter. `rate` and `increase` then
     /// extrapolate, and quantiles are interpolated between the classic buckets.
     pub prometheus_semantics: bool,
+    /// Tests switch optimizations off, to check that they change no result.
+    pub disabled_optimizations: Vec<Optimization>,
     /// The step of subqueries that name none.
     pub subquery_step: Duration,
     /// The maximum number of steps of a range query, counted as in Prometheus.
@@ -69,6 +72,7 @@ impl Options {
         Options {
             lookback: Duration::from_secs(5 * 60),
             prometheus_semantics: false,
+            disabled_optimizations: Vec::new(),
             subquery_step: Duration::from_secs(60),
             max_points: 11_000,
             max_samples: 50_000_000,

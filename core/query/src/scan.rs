@@ -1,16 +1,22 @@
-//! A request for the pushdown of a function of stored samples, with its aggregation.
+//! What a scan of a plan asks of a source, and what the source returns.
+//!
+//! A request describes a whole computation: a function of each series, an aggregation, and perhaps a
+//! quantile. The source does as much of it as it can, and returns a union of partial results. The
+//! engine finishes each part from the [`Stage`] at which it is.
 
-use tributary_model::Tenant;
+use tributary_model::{Labels, Tenant};
 use tributary_store::Matcher;
 
-use crate::plan::RangeFunction;
-use crate::source::{Aggregation, Selection};
+use crate::fine::{HistogramSeries, Statistic};
+use crate::plan::{KeptFirst, RangeFunction};
+use crate::source::{
+    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, MAX_HOLD_MS, SampleFunction,
+    Selection, Series, SeriesSet,
+};
 use crate::steps::{Steps, TimeMs};
 
-/// A request for what a query computes from the stored samples of one selector, with Prometheus's
-/// semantics: a function of each series, and an aggregation over the series.
 #[derive(Clone, Debug)]
-pub struct SamplesRequest {
+pub struct ScanRequest {
     pub tenant: Tenant,
     pub matchers: Vec<Matcher>,
     pub(crate) steps: Steps,
@@ -18,25 +24,149 @@ pub struct SamplesRequest {
     pub(crate) offset: TimeMs,
     /// The length of the selector's range, or the lookback of an instant selector.
     pub(crate) range_ms: TimeMs,
-    /// It takes no scalar. `None` stands for an instant selector.
+    /// `None` stands for the latest sample, or for the samples themselves.
     pub(crate) function: Option<RangeFunction>,
     /// `None` returns the result for each series.
     pub(crate) aggregation: Option<Aggregation>,
+    pub(crate) options: ScanOptions,
 }
 
-impl SamplesRequest {
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct ScanOptions {
+    /// Whether the source may compute the function of stored samples.
+    pub(crate) computes_samples: bool,
+    /// Whether it computes the function of deltas, which is then `rate`, `increase` or none.
+    pub(crate) computes_deltas: bool,
+    pub(crate) output: Output,
+    /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
+    pub(crate) only_complete: bool,
+}
+
+/// What is needed of the outputs of deltas.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum Output {
+    #[default]
+    Values,
+    /// The values of at least those outputs that `topk` or `bottomk` keeps at some step.
+    TopK(TopK),
+    /// The fine histograms, if the request selects the latency of spans. Otherwise the values.
+    Histograms,
+    /// The same, but only a statistic of each histogram.
+    Statistic(Statistic),
+}
+
+/// The series that `topk` or `bottomk` keeps at each evaluation time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TopK {
+    pub(crate) count: usize,
+    pub(crate) kept_first: KeptFirst,
+}
+
+/// How much of a request has been applied to some rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// The function, but not the aggregation. The rows may still have the name of their metric.
+    Series,
+    /// The aggregation too, but the rows may have more labels than it keeps.
+    Partial,
+    /// The rows are the result, unless there are other parts.
+    #[default]
+    Final,
+}
+
+/// The union of the partial results of a [`ScanRequest`].
+#[derive(Debug, Default)]
+pub struct ScanResult {
+    /// The series of which nothing has been computed, with the warnings and infos of all parts.
+    pub samples: SeriesSet,
+    pub(crate) rows: Vec<AggregatedSeries>,
+    /// The parts of [`Output::Histograms`], which may have more labels than the aggregation keeps.
+    pub(crate) histograms: Vec<HistogramSeries>,
+    /// The parts of [`Output::Statistic`], no two of which have a row with the same labels.
+    pub(crate) statistics: Vec<AggregatedSeries>,
+}
+
+impl ScanRequest {
     /// The samples that the request reads.
-    pub(crate) fn selection(&self) -> Selection {
+    pub fn selection(&self) -> Selection {
+        let hold = if self.options.only_complete { MAX_HOLD_MS } else { 0 };
         Selection {
             tenant: self.tenant.clone(),
             matchers: self.matchers.clone(),
-            start: self.steps.start - self.offset - self.range_ms,
+            start: self.steps.start - self.offset - self.range_ms - hold,
             end: self.steps.last() - self.offset,
         }
+    }
+
+    /// The request whose result has each series, and stored samples as they are. The caller can add
+    /// samples to it.
+    #[must_use]
+    pub fn for_each_series(&self) -> Self {
+        let partial = self.partial();
+        let options = ScanOptions { computes_samples: false, ..partial.options };
+        ScanRequest { aggregation: None, options, ..partial }
+    }
+
+    /// The request for one of several sources whose series may belong to the same outputs.
+    pub(crate) fn partial(&self) -> Self {
+        let mut partial = self.clone();
+        partial.aggregation.take_if(|aggregation| aggregation.op == AggregateOp::Avg);
+        partial.options.output = match self.options.output {
+            Output::Values | Output::TopK(_) => Output::Values,
+            Output::Histograms | Output::Statistic(_) => Output::Histograms,
+        };
+        partial
+    }
+
+    /// The request for the deltas, if the source has to compute their function.
+    pub(crate) fn of_deltas(&self) -> Option<AggregateRequest> {
+        let ScanRequest { steps, offset, range_ms, options, .. } = *self;
+        let function = match self.function {
+            _ if !options.computes_deltas => return None,
+            None => SampleFunction::Latest { lookback_ms: range_ms },
+            Some(RangeFunction::Rate) => SampleFunction::Rate { range_ms },
+            Some(RangeFunction::Increase) => SampleFunction::Increase { range_ms },
+            Some(_) => return None,
+        };
+        Some(AggregateRequest {
+            tenant: self.tenant.clone(),
+            matchers: self.matchers.clone(),
+            steps,
+            offset,
+            function,
+            aggregation: self.aggregation.clone(),
+            only_complete: options.only_complete,
+        })
     }
 
     /// Whether the function removes the metric name.
     pub(crate) fn drops_name(&self) -> bool {
         self.function.is_some_and(|function| !function.keeps_name())
+    }
+}
+
+impl ScanResult {
+    /// Adds the result of a request whose aggregation was perhaps left out, as a partial one.
+    pub fn add(&mut self, mut other: ScanResult, of: &ScanRequest) {
+        let stage = if of.aggregation.is_some() { Stage::Partial } else { Stage::Series };
+        other.rows.iter_mut().for_each(|rows| rows.stage = rows.stage.min(stage));
+        self.samples.add(other.samples);
+        self.rows.extend(other.rows);
+        self.histograms.extend(other.histograms);
+        self.statistics.extend(other.statistics);
+    }
+
+    /// The labels of all series, rows and histograms.
+    pub(crate) fn labels_mut(&mut self) -> impl Iterator<Item = &mut Labels> {
+        let of_samples = self.samples.series.iter_mut().map(|Series { labels, .. }| labels);
+        let rows = self.rows.iter_mut().chain(&mut self.statistics);
+        let of_histograms = self.histograms.iter_mut().map(|histogram| &mut histogram.labels);
+        of_samples.chain(rows.flat_map(|rows| &mut rows.labels)).chain(of_histograms)
+    }
+}
+
+impl From<SeriesSet> for ScanResult {
+    fn from(samples: SeriesSet) -> Self {
+        ScanResult { samples, ..ScanResult::default() }
     }
 }

@@ -1,34 +1,26 @@
-//! The interface through which the engine reads series.
+//! The interfaces through which series are read: [`SeriesSource`] for PromQL and the Prometheus
+//! API, and [`SpanSource`] for Tributary's own analyses of spans.
 //!
 //! A source returns the series of a selection as columns: sorted timestamps and values. For most
 //! functions, the engine does not need to know whether they were stored as samples or computed from
 //! deltas; for the latter it only needs the time up to which they are complete.
 //!
-//! `rate` and `increase` of deltas are exact, and the source computes them itself, together with
-//! the aggregation that follows. Prometheus's formula applies only to stored samples. A source may
-//! compute their functions and aggregations too, where the samples are.
-//!
-//! ```text
-//! Engine ── Selection{tenant, matchers, times} ──▶ SeriesSource
-//!        ◀─ SeriesSet{series: labels + columns, warnings} ─
-//!        ── AggregateRequest{tenant, matchers, steps, function, aggregation} ──▶
-//!        ── SamplesRequest, the same for stored samples ──▶
-//!        ◀─ AggregatedSeries{labels + rows} ─
-//! ```
+//! `rate` and `increase` of deltas are exact, and the source computes them itself. Prometheus's
+//! formula applies only to stored samples.
 
 use std::iter::repeat_n;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tributary_model::{Exemplar, Labels, Point, SampleExemplar, SampleValue, Tenant};
+use tributary_model::{Exemplar, Labels, METRIC_NAME, Point, SampleExemplar, SampleValue, Tenant};
 use tributary_store::{Listing, ListingSubject, Matcher};
 
 pub use crate::error::SourceError;
-use crate::fine::{FineHistograms, Statistic};
+use crate::eval::KeyOf;
+use crate::fine::FineHistograms;
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
-use crate::plan::KeptFirst;
-pub use crate::samples_request::SamplesRequest;
+pub use crate::scan::{ScanRequest, ScanResult, Stage};
 use crate::shared_histogram::SharedHistogram;
 use crate::steps::Steps;
 pub use crate::steps::TimeMs;
@@ -71,13 +63,6 @@ impl AggregateRequest {
             end: self.steps.last() - self.offset,
         }
     }
-}
-
-/// The series that `topk` or `bottomk` keeps at each evaluation time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TopK {
-    pub(crate) count: usize,
-    pub(crate) kept_first: KeptFirst,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,14 +112,19 @@ pub enum Grouping {
     Without(Vec<String>),
 }
 
-/// The answer to an [`AggregateRequest`] or a [`SamplesRequest`].
+impl Grouping {
+    pub(crate) fn keeps(&self, label: &str) -> bool {
+        KeyOf::from(self).keeps(label)
+    }
+}
+
+/// The rows that a source has computed for an [`AggregateRequest`] or a [`ScanRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AggregatedSeries {
     /// The name of the metric that the values were computed from, if the request names one.
     pub metric: String,
-    /// Whether the request's aggregation was left to the caller, as it is for several metrics at
-    /// once. A sum of one span metric never needs it.
-    pub needs_aggregation: bool,
+    /// A sum of one span metric is always final.
+    pub stage: Stage,
     /// The labels of each series, or of each histogram without `le`. No two are equal. Series that
     /// were not aggregated have the name of their metric.
     pub labels: Vec<Labels>,
@@ -182,6 +172,11 @@ impl AggregatedSeries {
                 self.present.extend(present);
             }
         }
+    }
+
+    /// Removes the name from series that all have the same one.
+    pub(crate) fn drop_name(&mut self) {
+        self.labels.iter_mut().for_each(|labels| _ = labels.remove(METRIC_NAME));
     }
 
     /// Turns the answer for one evaluation time into that for several, as the `@` modifier does.
@@ -268,6 +263,14 @@ pub struct SeriesSet {
     pub infos: Vec<String>,
 }
 
+impl SeriesSet {
+    pub(crate) fn add(&mut self, other: SeriesSet) {
+        self.series.extend(other.series);
+        self.warnings.extend(other.warnings);
+        self.infos.extend(other.infos);
+    }
+}
+
 /// The exemplars of one series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeriesExemplars {
@@ -307,81 +310,10 @@ pub struct ListedLabels {
 pub trait SeriesSource: Send + Sync {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError>;
 
-    /// Computes a request whose selector matches only stored samples. The series of the answer have
-    /// their final labels. With `None`, the engine uses the other methods.
-    async fn aggregate_samples(
-        &self,
-        _request: &SamplesRequest,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        Ok(None)
-    }
-
-    /// Whether [`aggregate`](Self::aggregate) computes this request for the data that is stored as
-    /// deltas. If not, the engine selects all series and computes it.
-    fn computes(&self, _request: &AggregateRequest) -> bool {
-        false
-    }
-
-    /// Selects the series that [`aggregate`](Self::aggregate) leaves out: those of stored samples.
-    async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        self.select(selection).await
-    }
-
-    /// Computes a request from the data that is stored as deltas.
-    async fn aggregate(
-        &self,
-        _request: &AggregateRequest,
-    ) -> Result<AggregatedSeries, SourceError> {
-        Ok(AggregatedSeries::default())
-    }
-
-    /// Top-k pushdown: computes a request as [`Self::aggregate`] does, but may drop the series that
-    /// are not among the top k at any step.
-    async fn aggregate_top_k(
-        &self,
-        request: &AggregateRequest,
-        _top_k: TopK,
-    ) -> Result<AggregatedSeries, SourceError> {
-        self.aggregate(request).await
-    }
-
-    /// Computes a request if the selector also matches stored series with these labels. The caller
-    /// applies the request's aggregation to both, so the result has each series, or else partial
-    /// sums of series that all differ from the stored ones.
-    async fn aggregate_beside_stored(
-        &self,
-        request: &AggregateRequest,
-        _stored: &[&Labels],
-    ) -> Result<AggregatedSeries, SourceError> {
-        self.aggregate(&AggregateRequest { aggregation: None, ..request.clone() }).await
-    }
-
-    /// Adds up the fine buckets, the calls and the durations of the spans that the request selects,
-    /// in one pass. The request has to select all `_bucket` series of one span metric. Its
-    /// aggregation is taken for a sum, and its function may not be `Latest`. Series without spans
-    /// in any step may be missing.
-    async fn fine_histograms(
-        &self,
-        _request: &AggregateRequest,
-    ) -> Result<FineHistograms, SourceError> {
-        Ok(FineHistograms::default())
-    }
-
-    /// Adds up fine histograms for a caller that needs the buckets only for all steps together,
-    /// which takes less time than [`Self::fine_histograms`]. The histogram of any step may then
-    /// have those of others.
-    async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
-        self.fine_histograms(request).await
-    }
-
-    /// Computes a statistic of the same histograms, without holding all of them in memory. Returns
-    /// `None` if the request selects any other deltas.
-    async fn statistic(
-        &self,
-        _request: &AggregateRequest,
-        _statistic: Statistic,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        Ok(None)
+    /// Computes as much of a request as the source can. A source without deltas may leave all of it
+    /// to the engine.
+    async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
+        Ok(self.select(&request.selection()).await?.into())
     }
 
     /// Lists the series that have a sample in the selection's time range. A source may also list
@@ -397,12 +329,28 @@ pub trait SeriesSource: Send + Sync {
     async fn exemplars(&self, _selection: &Selection) -> Result<ExemplarSet, SourceError> {
         Ok(ExemplarSet::default())
     }
+}
+
+/// It reads only data that is stored as deltas.
+#[async_trait]
+pub trait SpanSource: Send + Sync {
+    async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError>;
+
+    /// Adds up the fine buckets, the calls and the durations of the spans that the request selects,
+    /// in one pass. The request has to select all `_bucket` series of one span metric. Its
+    /// aggregation is taken for a sum, and its function may not be `Latest`. Series without spans
+    /// in any step may be missing.
+    ///
+    /// Unless `by_step`, the buckets are right only for all steps together, which takes less time.
+    async fn fine_histograms(
+        &self,
+        request: &AggregateRequest,
+        by_step: bool,
+    ) -> Result<FineHistograms, SourceError>;
 
     /// Returns the exemplars of both ends of calls, for a time range of up to two hours. There is a
     /// series with the label of the service for the inbound calls of each service, even without
     /// exemplars. The series of calls to addresses also have `peer`, which is the only label that
     /// the matchers may name. An info says why some exemplars are missing.
-    async fn call_exemplars(&self, _selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        Ok(ExemplarSet::default())
-    }
+    async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError>;
 }

@@ -150,7 +150,7 @@ async fn reader(api: &TenantApi, matchers: Vec<Matcher>) -> Result<Reader<'_>, Q
     };
     let complete_to_ms = complete_to_ms(api, &own_regions(api, is_selected).await?).await?;
     Ok(Reader {
-        source: api.source(),
+        source: &api.storage().source,
         tenant: api.tenant(),
         naming: &api.storage().naming,
         matchers,

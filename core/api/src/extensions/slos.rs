@@ -55,7 +55,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let objectives =
         objectives.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
     let service = parameters.all("service").next();
-    let read = slo::budgets(api.source(), tenant, &storage.naming, &objectives, service, to_ms);
+    let read = slo::budgets(&storage.source, tenant, &storage.naming, &objectives, service, to_ms);
     let (budgets, warnings) = Box::pin(read).await?;
     let mut infos = BTreeSet::new();
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {

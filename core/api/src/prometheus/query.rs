@@ -27,7 +27,7 @@ pub(crate) async fn instant(
     let source = api.source();
     let tenant = api.tenant();
     let work = request.engine.instant(source, tenant, &request.query, time, &request.params);
-    request.respond(&api, work).await
+    request.respond(&api, Steps::instant(time), work).await
 }
 
 pub(crate) async fn range(
@@ -53,7 +53,7 @@ pub(crate) async fn range(
     let source = api.source();
     let tenant = api.tenant();
     let work = request.engine.range(source, tenant, &request.query, steps, &request.params);
-    request.respond(&api, work).await
+    request.respond(&api, steps, work).await
 }
 
 /// The parameters that both handlers have in common.
@@ -118,6 +118,7 @@ impl QueryRequest {
     async fn respond(
         &self,
         api: &TenantApi,
+        steps: Steps,
         work: impl Future<Output = Result<QueryResult, QueryError>>,
     ) -> Result<Response, ApiError> {
         let span = debug_span!(target: TARGET, "query", query = self.query);
@@ -140,7 +141,9 @@ impl QueryRequest {
         infos.extend(api.options().edge_view.clone());
         let mut close = String::from("}");
         if self.has_stats {
-            let stats = serde_json::to_string(&Stats::new(current_report(), samples));
+            let report = current_report();
+            let plan = self.engine.plan(&self.query, steps)?;
+            let stats = serde_json::to_string(&Stats::new(report, samples, plan));
             close = format!(r#","stats":{}}}"#, stats.expect("its keys are strings"));
         }
         let _span = debug_span!(target: TARGET, "encode").entered();

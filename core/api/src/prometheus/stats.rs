@@ -1,15 +1,16 @@
 //! The statistics that the parameter `stats` adds to the response of a query.
 
 use serde::Serialize;
-use tributary_query::SampleCounts;
 use tributary_query::report::{Phase, QueryReport};
+use tributary_query::{PlanStep, SampleCounts};
 
-/// The fields of Prometheus, and the report from which their times are taken.
+/// The fields of Prometheus, the report from which their times are taken, and the plan.
 #[derive(Serialize)]
 pub(super) struct Stats {
     timings: Timings,
     samples: Samples,
     report: QueryReport,
+    plan: Vec<PlanStep>,
 }
 
 /// The durations of a query's phases, in seconds.
@@ -34,7 +35,7 @@ struct Samples {
 }
 
 impl Stats {
-    pub(super) fn new(report: QueryReport, samples: SampleCounts) -> Self {
+    pub(super) fn new(report: QueryReport, samples: SampleCounts, plan: Vec<PlanStep>) -> Self {
         let seconds = |phase| report.phases.get(&phase).copied().unwrap_or(0.0);
         let queued = seconds(Phase::WaitForSlot) + seconds(Phase::WaitForMemory);
         let timings = Timings {
@@ -46,6 +47,6 @@ impl Stats {
             exec_total_time: report.seconds,
         };
         let samples = Samples { total_queryable_samples: samples.read, peak_samples: samples.all };
-        Stats { timings, samples, report }
+        Stats { timings, samples, report, plan }
     }
 }

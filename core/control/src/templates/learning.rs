@@ -17,7 +17,7 @@ use tributary_model::{Family, LimitedLabel, METRIC_NAME, Metric, Tenant};
 use tributary_proto::link::ShareNames;
 use tributary_query::Steps;
 use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource,
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SpanSource,
 };
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tributary_model::{Family, Labels, METRIC_NAME, Naming};
 use tributary_query::FineHistograms;
 use tributary_query::source::{
-    AggregateRequest, AggregatedSeries, Aggregation, ExemplarSet, Grouping, Selection, SeriesSet,
-    SeriesSource, SourceError,
+    AggregateRequest, AggregatedSeries, Aggregation, ExemplarSet, Grouping, Selection, SourceError,
+    SpanSource,
 };
 use tributary_query::span_series::SpanSeries;
 use tributary_store::{MatchOp, Matcher};
@@ -64,11 +64,7 @@ impl Recording {
 }
 
 #[async_trait]
-impl SeriesSource for Recording {
-    async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        panic!("series were built for {selection:?}")
-    }
-
+impl SpanSource for Recording {
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         let found = self.source.aggregate(request).await?;
         self.record(request, found.labels.iter());
@@ -78,16 +74,9 @@ impl SeriesSource for Recording {
     async fn fine_histograms(
         &self,
         request: &AggregateRequest,
+        by_step: bool,
     ) -> Result<FineHistograms, SourceError> {
-        let found = self.source.fine_histograms(request).await?;
-        if self.record(request, found.series.iter().map(|series| &series.labels)) {
-            self.reads.lock().passes += 1;
-        }
-        Ok(found)
-    }
-
-    async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
-        let found = self.source.fine_totals(request).await?;
+        let found = self.source.fine_histograms(request, by_step).await?;
         if self.record(request, found.series.iter().map(|series| &series.labels)) {
             self.reads.lock().passes += 1;
         }

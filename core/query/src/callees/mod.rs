@@ -18,7 +18,7 @@ use std::ops::Range;
 use tributary_model::{Exemplar, Labels, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant};
 
 use self::search::{Search, any_of};
-use crate::source::{ExemplarSet, SeriesExemplars, SeriesSource, SourceError, TimeMs};
+use crate::source::{ExemplarSet, SeriesExemplars, SourceError, SpanSource, TimeMs};
 
 /// The name of the callee of an overflow group, which has no peer.
 const OTHER: &str = "other";
@@ -42,7 +42,7 @@ pub struct Callees {
 impl Callees {
     /// Finds the names of the addresses that were called in a time range.
     pub async fn read(
-        source: &dyn SeriesSource,
+        source: &dyn SpanSource,
         tenant: &Tenant,
         naming: &Naming,
         range: Range<TimeMs>,
@@ -60,7 +60,7 @@ impl Callees {
     /// Looks up those of some addresses that have no name yet, in a range of up to two hours.
     pub async fn add(
         &mut self,
-        source: &dyn SeriesSource,
+        source: &dyn SpanSource,
         tenant: &Tenant,
         naming: &Naming,
         range: Range<TimeMs>,

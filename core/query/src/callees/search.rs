@@ -10,7 +10,7 @@ use super::Callees;
 use super::unnamed::UnnamedAddresses;
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, ExemplarSet, Grouping, SampleFunction, Selection,
-    SeriesSource, SourceError, TimeMs,
+    SourceError, SpanSource, TimeMs,
 };
 use crate::steps::Steps;
 
@@ -25,7 +25,7 @@ const MAX_STEPS: i64 = 48;
 const MAX_LISTED: usize = 500;
 
 pub(super) struct Search<'a> {
-    pub(super) source: &'a dyn SeriesSource,
+    pub(super) source: &'a dyn SpanSource,
     pub(super) tenant: &'a Tenant,
     pub(super) naming: &'a Naming,
 }

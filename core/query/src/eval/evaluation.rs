@@ -11,7 +11,6 @@ use super::binary::set::Set;
 use super::binary::vector_match::VectorMatch;
 use super::binary::with_scalar::WithScalar;
 use super::by_step::{ByStep, ByStepKind};
-use super::computed::Computed;
 use super::frame::{Columns, Frame};
 use super::histogram::histogram_quantile::{HistogramFunction, HistogramQuantile};
 use super::map::{self, Map, Mapping};
@@ -21,51 +20,44 @@ use super::native::histogram_functions::HistogramFunctions;
 use super::native::ranges::NativeRanges;
 use super::native::sum::NativeSum;
 use super::negate::Negate;
-use super::operator::{Operand, Operator, PORTION};
+use super::operator::{Operand, Operator, PORTION, wrong_operands};
 use super::ranges::lookup::Lookup;
 use super::ranges::over_time::OverTime;
 use super::ranges::rate::Rate;
-use super::ranges::samples::{Samples, is_stale};
+use super::ranges::samples::Samples;
 use super::ranges::windows::SelectorRanges;
 use super::top::Top;
 use crate::annotations::Annotations;
-use crate::answer::RangeSeries;
 use crate::error::Error;
-use crate::plan::{
-    BinaryOp, GroupSide, KeptFirst, Matching, Op, Plan, RangeFunction, Root, ScalarFunction,
-    Selector, SelectorId,
-};
+use crate::plan::{BinaryOp, GroupSide, KeptFirst, Matching, Op, RangeFunction, ScalarFunction};
 use crate::source::{AggregateOp, Aggregation, Grouping};
 use crate::steps::Steps;
 
 pub(crate) struct Evaluation {
     steps: Steps,
-    lookback: i64,
-    selectors: Vec<Selector>,
-    /// The data that the source returned for each selector.
-    data: Vec<Selected>,
-    root: RootState,
+    program: VecDeque<Instruction>,
+    stack: Vec<Operand>,
+    running: Option<Running>,
     meter: Meter,
     notes: Annotations,
 }
 
-enum RootState {
-    Program { ops: VecDeque<Op>, stack: Vec<Operand>, running: Option<Running> },
-    Samples(SelectorId),
-    Text(String),
-}
-
-/// The data that a source returned for a selector.
-pub(crate) enum Selected {
-    /// The samples, to which the selector's function and its aggregation must be applied.
-    Samples(Arc<[Samples]>),
-    /// Stored samples, and the function's result for each series of deltas, with its name. The
-    /// aggregation must be applied to both.
-    Both { stored: Arc<[Samples]>, deltas: Frame },
-    /// The result, and the metric that it was computed from.
-    Computed(Computed),
-    /// The result of the selector's statistic, which replaces that of the next operation.
-    Statistic(Computed),
+/// An operation of a plan, or one of the instructions that take the place of a scan.
+#[derive(Clone)]
+pub(crate) enum Instruction {
+    Op(Op),
+    /// Pushes a function of each series. Without one, it pushes the latest samples.
+    Function {
+        series: Arc<[Samples]>,
+        ranges: SelectorRanges,
+        function: Option<RangeFunction>,
+    },
+    /// Pushes what a source has computed.
+    Rows(Arc<Operand>),
+    /// Pops two vectors of different series, and pushes all of them.
+    Union,
+    /// Pops two vectors of partial results, and aggregates the rows of both.
+    Merge(Aggregation),
 }
 
 struct Running {
@@ -80,52 +72,40 @@ pub(crate) enum Progress {
     Done,
 }
 
-/// The result of a program.
-#[derive(Debug)]
-pub(crate) enum Outcome {
-    Scalar(Vec<f64>),
-    Vector(Frame),
-    /// Stored samples, the result of a range selector.
-    Matrix(Vec<RangeSeries>),
-    Text(String),
+impl Instruction {
+    pub(crate) fn rows(operand: Operand) -> Self {
+        Instruction::Rows(Arc::new(operand))
+    }
+}
+
+impl From<Op> for Instruction {
+    fn from(op: Op) -> Self {
+        Instruction::Op(op)
+    }
 }
 
 impl Evaluation {
-    pub(crate) fn new(
-        plan: Plan,
-        data: Vec<Selected>,
-        steps: Steps,
-        lookback: i64,
-        meter: Meter,
-    ) -> Self {
-        let root = match plan.root {
-            Root::Program(ops) => {
-                RootState::Program { ops: ops.into(), stack: Vec::new(), running: None }
-            }
-            Root::Samples(id) => RootState::Samples(id),
-            Root::Text(text) => RootState::Text(text),
-        };
-        let selectors = plan.selectors;
+    pub(crate) fn new(program: Vec<Instruction>, steps: Steps, meter: Meter) -> Self {
+        let program = program.into();
         let notes = Annotations::default();
-        Evaluation { steps, lookback, selectors, data, root, meter, notes }
+        Evaluation { steps, program, stack: Vec::new(), running: None, meter, notes }
     }
 
     /// Does one portion of the work.
     pub(crate) fn advance(&mut self) -> Result<Progress, Error> {
         let mut touched = 0;
         while touched < PORTION {
-            let RootState::Program { ops, stack, running } = &mut self.root else {
-                return Ok(Progress::Done);
-            };
-            match running.take() {
+            match self.running.take() {
                 Some(Running { mut operator, next }) if next < operator.units() => {
                     touched += operator.run(next)?;
-                    *running = Some(Running { operator, next: next + 1 });
+                    self.running = Some(Running { operator, next: next + 1 });
                 }
-                Some(Running { operator, .. }) => stack.push(operator.finish(&mut self.notes)?),
-                None => match ops.pop_front() {
+                Some(Running { operator, .. }) => {
+                    self.stack.push(operator.finish(&mut self.notes)?);
+                }
+                None => match self.program.pop_front() {
                     None => return Ok(Progress::Done),
-                    Some(op) => self.start(op)?,
+                    Some(instruction) => self.start(instruction)?,
                 },
             }
             self.meter.memory().check()?;
@@ -133,38 +113,42 @@ impl Evaluation {
         Ok(Progress::More(touched))
     }
 
-    /// Returns the result. Call this only after `advance` has returned [`Progress::Done`].
-    pub(crate) fn finish(self) -> Result<(Outcome, Annotations), Error> {
-        let outcome = match self.root {
-            RootState::Text(text) => Outcome::Text(text),
-            RootState::Samples(id) => {
-                let ranges = ranges(&self.selectors[id.0], self.steps, self.lookback);
-                match &self.data[id.0] {
-                    Selected::Samples(series) => {
-                        Outcome::Matrix(raw_samples(series, ranges, &self.meter)?)
-                    }
-                    _ => return Err(wrong_operands()),
-                }
-            }
-            RootState::Program { mut stack, .. } => match (stack.pop(), stack.is_empty()) {
-                (Some(operand), true) => match operand.with_plain_rows(&self.meter)? {
-                    Operand::Scalar(values) => Outcome::Scalar(values),
-                    Operand::Vector(frame) => Outcome::Vector(frame),
-                    Operand::Histograms(_) => return Err(wrong_operands()),
-                },
-                _ => return Err(wrong_operands()),
-            },
-        };
-        Ok((outcome, self.notes))
+    /// Returns a scalar or a vector. Call this only after `advance` has returned [`Progress::Done`].
+    pub(crate) fn finish(mut self) -> Result<(Operand, Annotations), Error> {
+        let result = self.pop()?;
+        if self.stack.is_empty() { Ok((result, self.notes)) } else { Err(wrong_operands()) }
     }
 
-    /// Starts an operation's operator, or computes the result directly if that is cheap.
-    fn start(&mut self, op: Op) -> Result<(), Error> {
+    /// Starts an instruction's operator, or computes the result directly if that is cheap.
+    fn start(&mut self, instruction: Instruction) -> Result<(), Error> {
+        match instruction {
+            Instruction::Op(op) => self.start_op(op),
+            Instruction::Function { series, ranges, function } => {
+                self.function(series, ranges, function)
+            }
+            Instruction::Rows(rows) => {
+                if Arc::strong_count(&rows) > 1 {
+                    self.meter.take(rows.cells())?;
+                }
+                self.push(Arc::unwrap_or_clone(rows))
+            }
+            Instruction::Union => {
+                let all = self.pop_two_as_one()?;
+                self.push(Operand::Vector(all.merge_equal_rows()?))
+            }
+            Instruction::Merge(aggregation) => {
+                let all = self.pop_two_as_one()?;
+                self.push(Operand::Vector(all))?;
+                self.aggregate(&aggregation)
+            }
+        }
+    }
+
+    fn start_op(&mut self, op: Op) -> Result<(), Error> {
         match op {
             Op::Number(value) => self.number(value),
             Op::Time => self.time(),
-            Op::Select(id) => self.select(id),
-            Op::AddDeltas(id) => self.add_deltas(id),
+            Op::Scan(_) => Err(Error::Internal("a scan has not been read".into())),
             Op::Negate => self.negate(),
             Op::VectorOf => self.vector_of_scalar(),
             Op::ScalarOf => self.scalar_of_vector(),
@@ -181,6 +165,11 @@ impl Evaluation {
             Op::Quantile(grouping) => self.quantile(&grouping),
             Op::CountValues { label, grouping } => self.count_values(label, &grouping),
             Op::Deviation { is_root, grouping } => self.deviation(is_root, &grouping),
+            Op::Ones => {
+                let mut frame = self.pop_vector()?;
+                (0..frame.rows()).for_each(|row| frame.columns.row_mut(row).0.fill(1.0));
+                self.push(Operand::Vector(frame))
+            }
             Op::Map(function) => self.map_floats(Mapping::Value(function.compute())),
             Op::MapWith(function) => self.map_with_scalar(function),
             Op::Clamp => self.clamp_values(),
@@ -250,8 +239,7 @@ impl Evaluation {
     }
 
     fn top(&mut self, kept_first: KeptFirst, grouping: &Grouping) -> Result<(), Error> {
-        let name = if kept_first == KeptFirst::Highest { "topk" } else { "bottomk" };
-        let input = self.pop_floats_for(name)?;
+        let input = self.pop_floats_for(&kept_first.to_string())?;
         let counts = self.pop_scalar()?;
         self.run(Top::new(input, counts, kept_first, grouping)?)
     }
@@ -391,41 +379,12 @@ impl Evaluation {
         }
     }
 
-    fn select(&mut self, id: SelectorId) -> Result<(), Error> {
-        if let (Selected::Statistic(_), RootState::Program { ops, stack, .. }) =
-            (&self.data[id.0], &mut self.root)
-        {
-            let parameters = if ops.pop_front() == Some(Op::HistogramQuantile) { 1 } else { 2 };
-            stack.truncate(stack.len().saturating_sub(parameters));
-        }
-        let selector = &self.selectors[id.0];
-        let series = match &mut self.data[id.0] {
-            Selected::Samples(series) | Selected::Both { stored: series, .. } => Arc::clone(series),
-            Selected::Computed(computed) | Selected::Statistic(computed) => {
-                let is_needed_later = match &self.root {
-                    RootState::Program { ops, .. } => ops.contains(&Op::Select(id)),
-                    _ => false,
-                };
-                let computed = if is_needed_later {
-                    self.meter.take(computed.cells())?;
-                    computed.clone()
-                } else {
-                    computed.take()
-                };
-                return self.push(computed.into_operand());
-            }
-        };
-        let ranges = ranges(selector, self.steps, self.lookback);
-        let function = selector.function;
-        let aggregation = selector.aggregation.clone();
-        if let RootState::Program { ops, .. } = &mut self.root {
-            if let Some(aggregation) = aggregation {
-                ops.push_front(Op::Aggregate(aggregation));
-            }
-            if matches!(self.data[id.0], Selected::Both { .. }) {
-                ops.push_front(Op::AddDeltas(id));
-            }
-        }
+    fn function(
+        &mut self,
+        series: Arc<[Samples]>,
+        ranges: SelectorRanges,
+        function: Option<RangeFunction>,
+    ) -> Result<(), Error> {
         let scalars = if function.is_some_and(RangeFunction::takes_scalar) {
             Some(self.pop_scalar()?)
         } else {
@@ -451,30 +410,13 @@ impl Evaluation {
         }
     }
 
-    fn add_deltas(&mut self, id: SelectorId) -> Result<(), Error> {
-        let mut frame = self.pop_vector()?;
-        let Selected::Both { deltas, .. } = &self.data[id.0] else { return Err(wrong_operands()) };
-        self.meter.take(deltas.columns.cells())?;
-        let mut deltas = deltas.clone();
-        if self.selectors[id.0].function.is_some() {
-            deltas = deltas.without_names_strict()?;
-        }
-        frame.labels.append(&mut deltas.labels);
-        frame.columns.append(deltas.columns);
-        self.push(Operand::Vector(frame.merge_equal_rows()?))
-    }
-
     fn run(&mut self, operator: impl Operator + 'static) -> Result<(), Error> {
-        if let RootState::Program { running, .. } = &mut self.root {
-            *running = Some(Running { operator: Box::new(operator), next: 0 });
-        }
+        self.running = Some(Running { operator: Box::new(operator), next: 0 });
         Ok(())
     }
 
     fn push(&mut self, operand: Operand) -> Result<(), Error> {
-        if let RootState::Program { stack, .. } = &mut self.root {
-            stack.push(operand);
-        }
+        self.stack.push(operand);
         Ok(())
     }
 
@@ -489,17 +431,18 @@ impl Evaluation {
 
     /// Pops an operand that may be histograms.
     fn pop_unconverted(&mut self) -> Result<Operand, Error> {
-        match &mut self.root {
-            RootState::Program { stack, .. } => stack.pop().ok_or_else(wrong_operands),
-            _ => Err(wrong_operands()),
-        }
+        self.stack.pop().ok_or_else(wrong_operands)
+    }
+
+    fn pop_two_as_one(&mut self) -> Result<Frame, Error> {
+        let second = self.pop_vector()?;
+        let mut all = self.pop_vector()?;
+        all.append(second);
+        Ok(all)
     }
 
     fn pop_vector(&mut self) -> Result<Frame, Error> {
-        match self.pop()? {
-            Operand::Vector(frame) => Ok(frame),
-            Operand::Scalar(_) | Operand::Histograms(_) => Err(wrong_operands()),
-        }
+        self.pop_unconverted()?.into_frame(&self.meter)
     }
 
     /// Pops a vector, and leaves its native histograms out.
@@ -525,41 +468,4 @@ impl Evaluation {
             Operand::Vector(_) | Operand::Histograms(_) => Err(wrong_operands()),
         }
     }
-}
-
-fn ranges(selector: &Selector, steps: Steps, lookback: i64) -> SelectorRanges {
-    SelectorRanges {
-        steps,
-        offset: selector.offset,
-        at: selector.at,
-        length: selector.range_length.millis(lookback),
-    }
-}
-
-/// Returns the samples in the range of the only evaluation time.
-fn raw_samples(
-    series: &[Samples],
-    ranges: SelectorRanges,
-    meter: &Meter,
-) -> Result<Vec<RangeSeries>, Error> {
-    let mut matrix = Vec::new();
-    for Samples { labels, times, values, natives, complete_to } in series {
-        let Some(window) = ranges.over(times, *complete_to).next() else {
-            continue;
-        };
-        meter.take(natives.repeated_points())?;
-        let mut samples = RangeSeries::default();
-        for at in (window.from..window.until).filter(|at| !is_stale(values[*at])) {
-            samples.push(times[at], values[at], natives.get(at));
-        }
-        if !samples.is_empty() {
-            matrix.push(RangeSeries { labels: labels.clone(), ..samples });
-        }
-    }
-    Ok(matrix)
-}
-
-/// The error for an operand of the wrong type. This cannot happen, because the parser checks types.
-fn wrong_operands() -> Error {
-    Error::Internal("an operation has operands of the wrong type".into())
 }

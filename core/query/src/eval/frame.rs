@@ -208,6 +208,20 @@ impl Columns {
 }
 
 impl Frame {
+    pub(crate) fn empty(width: usize) -> Self {
+        Frame { labels: Vec::new(), columns: Columns { width, ..Columns::default() } }
+    }
+
+    /// Adds rows, whose labels may then repeat.
+    pub(crate) fn append(&mut self, other: Frame) {
+        if self.labels.is_empty() {
+            *self = other;
+        } else {
+            self.labels.extend(other.labels);
+            self.columns.append(other.columns);
+        }
+    }
+
     pub(crate) fn rows(&self) -> usize {
         self.labels.len()
     }

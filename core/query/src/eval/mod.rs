@@ -21,7 +21,6 @@
 mod aggregate;
 mod binary;
 mod by_step;
-mod computed;
 mod elementwise;
 mod evaluation;
 mod frame;
@@ -37,10 +36,11 @@ mod statistics;
 mod top;
 
 pub(crate) use aggregate::AggregateRow;
-pub(crate) use computed::Computed;
-pub(crate) use evaluation::{Evaluation, Outcome, Progress, Selected};
+pub(crate) use evaluation::{Evaluation, Instruction, Progress};
 pub(crate) use frame::{Frame, is_metadata};
 pub(crate) use key::KeyOf;
 pub(crate) use meter::Meter;
+pub(crate) use operator::{Operand, wrong_operands};
 pub(crate) use ranges::samples::{Samples, is_stale, prepare};
+pub(crate) use ranges::windows::SelectorRanges;
 pub(crate) use top::order;

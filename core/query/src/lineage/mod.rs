@@ -4,7 +4,7 @@
 //! For example, the result `{region="eu"}` of `sum by (region) (rate(calls[5m])) < 1` is made of the
 //! series `calls{region="eu"}`, and appears if their data is late. With `> 100` it would not.
 //!
-//! The analysis runs the query's plan with lineages in the place of series. No IO.
+//! The analysis runs the query's logical plan with lineages in the place of series. No IO.
 
 mod bias;
 
@@ -17,8 +17,8 @@ use self::bias::Bias;
 use crate::error::Error;
 use crate::parse::parse;
 use crate::plan::{
-    Arithmetic, BinaryOp, Comparison, GroupSide, Matching, Op, Plan, RangeFunction, Root, Selector,
-    SetOp, compile,
+    Arithmetic, BinaryOp, Comparison, GroupSide, Matching, Op, Plan, RangeFunction, Scan, SetOp,
+    compile,
 };
 use crate::source::{AggregateOp, Aggregation, Grouping};
 use crate::steps::Steps;
@@ -182,13 +182,8 @@ fn every_series(matchers: Vec<Matcher>) -> Source {
 }
 
 fn of_plan(plan: &Plan, recorded: Recorded<'_>) -> Lineage {
-    let program = match &plan.root {
-        Root::Text(_) => return Lineage::default(),
-        Root::Samples(id) => return of_selector(&plan.selectors[id.0], recorded),
-        Root::Program(program) => program,
-    };
     let mut stack = Vec::new();
-    for op in program {
+    for op in &plan.program {
         let result = apply(op, plan, &mut stack, recorded);
         stack.push(result);
     }
@@ -218,10 +213,10 @@ fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>)
             let right = pop().lineage;
             set(*op, &by_matching(matching), pop().lineage, right)
         }
-        Op::Select(id) | Op::AddDeltas(id) => {
-            let selector = &plan.selectors[id.0];
-            let lineage = of_selector(selector, recorded);
-            let parameters = selector.function.is_some_and(RangeFunction::takes_scalar).into();
+        Op::Scan(id) => {
+            let scan = &plan.scans[id.0];
+            let lineage = of_scan(scan, recorded);
+            let parameters = scan.function.is_some_and(RangeFunction::takes_scalar).into();
             with_parameters(lineage, parameters, &mut pop)
         }
         Op::Aggregate(aggregation) => pop().lineage.aggregated(aggregation),
@@ -258,7 +253,7 @@ fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>)
         }
         Op::Absent(_) => pop().lineage.grouped(&no_labels).misleading().biased(Bias::None),
         Op::Relabel(relabel) => pop().lineage.without_labels([relabel.target()]),
-        Op::EvaluationTime => pop().lineage.biased(Bias::None),
+        Op::EvaluationTime | Op::Ones => pop().lineage.biased(Bias::None),
         Op::VectorOf | Op::OnlyFloats | Op::HistogramFunctions(_) => pop().lineage,
     };
     Operand { lineage, ..Operand::default() }
@@ -269,18 +264,18 @@ fn with_parameters(lineage: Lineage, count: usize, pop: &mut impl FnMut() -> Ope
     (0..count).fold(lineage, |lineage, _| lineage.union(pop().lineage.biased(Bias::None)))
 }
 
-fn of_selector(selector: &Selector, recorded: Recorded<'_>) -> Lineage {
+fn of_scan(scan: &Scan, recorded: Recorded<'_>) -> Lineage {
     use RangeFunction::*;
 
-    let read = match &selector.subquery {
+    let read = match &scan.subquery {
         Some(subquery) => of_plan(&subquery.plan, recorded),
-        None => recorded(&selector.matchers).unwrap_or_else(|| Lineage {
-            sources: vec![every_series(selector.matchers.clone())],
+        None => recorded(&scan.matchers).unwrap_or_else(|| Lineage {
+            sources: vec![every_series(scan.matchers.clone())],
             bias: Bias::None,
         }),
     };
-    let reach_ms = selector.range_length.millis(0) + selector.offset;
-    let bias = match (selector.function, read.bias) {
+    let reach_ms = scan.range_ms.unwrap_or(0) + scan.offset;
+    let bias = match (scan.function, read.bias) {
         (Some(Rate | Increase | InstantRate | Changes | Resets | Count), _)
         | (Some(Sum), Bias::None) => Bias::Low { reach_ms },
         (Some(Present | Timestamp), _) => Bias::None,
@@ -289,11 +284,7 @@ fn of_selector(selector: &Selector, recorded: Recorded<'_>) -> Lineage {
         (_, Bias::Low { reach_ms: own_ms }) => Bias::Low { reach_ms: own_ms + reach_ms },
         (_, bias) => bias,
     };
-    let read = read.biased(bias);
-    match &selector.aggregation {
-        Some(aggregation) => read.aggregated(aggregation),
-        None => read,
-    }
+    read.biased(bias)
 }
 
 fn binary(

@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn usual_patterns_and_those_that_only_rust_has_stay_as_they_are() {
-        for pattern in [r"(cart|pay\.v1|a\-b)", "^.*$", "5[0-9]{2}", r"\u{e9}\w", "(?x) \\w # [", "["]
+        for pattern in
+            [r"(cart|pay\.v1|a\-b)", "^.*$", "5[0-9]{2}", r"\u{e9}\w", "(?x) \\w # [", "["]
         {
             assert_eq!(from_go(pattern), pattern);
         }

@@ -114,6 +114,10 @@ impl NativeFunction {
     pub(crate) fn named(name: &str) -> Option<Self> {
         NATIVE_FUNCTIONS.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
+
+    pub(super) fn name(self) -> &'static str {
+        NATIVE_FUNCTIONS[self as usize].0
+    }
 }
 
 /// A function of one value.
@@ -133,7 +137,7 @@ impl ValueFunction {
 
 type Compute = fn(f64) -> f64;
 
-const FUNCTIONS: [(&str, Compute); 32] = [
+const FUNCTIONS: [(&str, Compute); 31] = [
     ("abs", f64::abs),
     ("ceil", f64::ceil),
     ("floor", f64::floor),
@@ -179,8 +183,6 @@ const FUNCTIONS: [(&str, Compute); 32] = [
         let cycles = (seconds as i64).div_euclid(CYCLE_SECONDS);
         (i64::from(date(seconds).year()) + 400 * cycles) as f64
     }),
-    // The value of `group`.
-    ("one", |_| 1.0),
 ];
 
 fn clock_field(seconds: f64, unit: i64, units: i64) -> f64 {
@@ -203,7 +205,7 @@ const OTHERS: &str = "time pi vector scalar histogram_quantile histogram_fractio
 
 /// The names of all functions and aggregations that the engine has, in alphabetical order.
 pub fn function_names() -> Vec<&'static str> {
-    let of_values = FUNCTIONS.iter().map(|(name, _)| *name).filter(|name| *name != "one");
+    let of_values = FUNCTIONS.iter().map(|(name, _)| *name);
     let mut names = Vec::from_iter(
         of_values.chain(RANGE_FUNCTIONS.map(|(name, _)| name)).chain(OTHERS.split(' ')),
     );

@@ -1,15 +1,19 @@
-//! Compiles a syntax tree into a program.
+//! The plan of a query: a value that says what is read and computed (decision 0115).
 //!
-//! A plan is a postfix program over a stack of columns: each operation takes its operands from the
-//! stack and pushes its result. So neither compiling nor running recurses, operations run in the
-//! order of the text, and the evaluation can pause between any two of them.
+//! A plan is a tree of operations whose leaves are scans. It is kept as a postfix program: each
+//! operation takes its operands from a stack and pushes its result. So nothing recurses over it, and
+//! the evaluation can pause between any two operations.
 //!
-//! Unsupported PromQL features are rejected here, by name, before any data is read.
+//! * `compile` turns the syntax tree into the logical plan, in which a scan is one selector with its
+//!   range function. It rejects unsupported features by name, before any data is read.
+//! * `rules` rewrite the plan, mostly by moving operations into its scans.
+//! * `text` writes it.
 
 use tributary_store::Matcher;
 
 use crate::error::Error;
 use crate::parse::parse;
+use crate::source::Grouping;
 use crate::steps::Steps;
 
 mod compile;
@@ -18,29 +22,78 @@ mod op;
 mod operators;
 mod order;
 mod relabel;
-mod selector;
-mod statistic;
+mod rules;
+mod scan;
+mod text;
 
 pub(crate) use compile::compile;
 pub use function::function_names;
 pub(crate) use function::{NativeFunction, RangeFunction, ValueFunction};
 pub(crate) use op::{
     Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, KeptSide, Matching, Op, ScalarFunction,
-    SelectorId, SetOp,
+    ScanId, SetOp,
 };
-pub(crate) use selector::{Plan, RangeLength, Root, Selector};
+pub use rules::Optimization;
+pub(crate) use scan::Scan;
+pub use text::PlanStep;
+pub(crate) use text::SelectorText;
 
-/// The matchers of each distinct selector in a query and its subqueries.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    pub(crate) root: Root,
+    pub(crate) program: Vec<Op>,
+    pub(crate) scans: Vec<Scan>,
+    /// The order of an instant query's result: by group, and in each by value. `None`: by labels.
+    pub(crate) sorted_by: Option<(KeptFirst, Grouping)>,
+    /// Whether the query sorts anything.
+    pub(crate) sorts: bool,
+}
+
+/// What the result of a plan is.
+#[derive(Debug, Default)]
+pub(crate) enum Root {
+    /// The scalar or vector that the program leaves on the stack.
+    #[default]
+    Program,
+    /// The samples of the only scan, which is a range selector or a subquery.
+    Samples,
+    Text(String),
+}
+
+impl Plan {
+    /// All scans in their order, in batches that are read at the same time. A subquery is alone,
+    /// since it has scans of its own.
+    pub(crate) fn batches(&self, most: usize) -> Vec<&[Scan]> {
+        let alike = self.scans.chunk_by(|a, b| a.subquery.is_none() && b.subquery.is_none());
+        alike.flat_map(|scans| scans.chunks(most)).collect()
+    }
+
+    /// For each operation, the positions of those that compute its operands, from left to right.
+    fn operands(&self) -> Vec<Vec<usize>> {
+        let mut stack = Vec::new();
+        let take_operands = |(position, op): (usize, &Op)| {
+            let operands = stack.split_off(stack.len() - op.arity(&self.scans));
+            stack.push(position);
+            operands
+        };
+        self.program.iter().enumerate().map(take_operands).collect()
+    }
+}
+
+/// The matchers of each selector in a query and its subqueries.
 pub fn selectors(query: &str) -> Result<Vec<Vec<Matcher>>, Error> {
     let mut found = Vec::new();
     let mut plans = vec![compile(&parse(query)?, Steps::instant(0))?];
     while let Some(plan) = plans.pop() {
-        for selector in plan.selectors {
-            match selector.subquery {
+        for scan in plan.scans {
+            match scan.subquery {
                 Some(subquery) => plans.push(*subquery.plan),
-                None => found.push(selector.matchers),
+                None => found.push(scan.matchers),
             }
         }
     }
     Ok(found)
 }
+
+#[cfg(test)]
+mod plan_test;

@@ -1,9 +1,11 @@
 //! The operations of a program.
 
+use std::fmt;
+
 use tributary_model::Labels;
 
 use super::relabel::Relabel;
-use super::{NativeFunction, ValueFunction};
+use super::{NativeFunction, RangeFunction, Scan, ValueFunction};
 use crate::source::{Aggregation, Grouping};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -12,11 +14,8 @@ pub(crate) enum Op {
     Number(f64),
     /// Pushes the evaluation times, in seconds.
     Time,
-    /// Pushes the selector's series, with its function and its aggregation applied.
-    Select(SelectorId),
-    /// Adds the results that the source has computed for the selector's deltas to a vector. The
-    /// evaluation inserts it where a selector has stored samples too.
-    AddDeltas(SelectorId),
+    /// Pushes the result of a scan. It pops the scalar that its function takes, if any.
+    Scan(ScanId),
     Negate,
     /// Turns a scalar into a vector with one series without labels.
     VectorOf,
@@ -51,6 +50,8 @@ pub(crate) enum Op {
         is_root: bool,
         grouping: Grouping,
     },
+    /// Replaces each value by 1, and keeps the names.
+    Ones,
     /// Applies a function to each value of a vector.
     Map(ValueFunction),
     /// Pops a scalar and a vector, and applies a function to each of its values and the scalar.
@@ -73,6 +74,36 @@ pub(crate) enum Op {
     /// Pops the buckets, the upper and the lower value, and pushes the fraction of observations
     /// between them.
     HistogramFraction,
+}
+
+impl Op {
+    /// The number of operands that it pops.
+    pub(super) fn arity(&self, scans: &[Scan]) -> usize {
+        match self {
+            Op::Number(_) | Op::Time => 0,
+            Op::Scan(id) => scans[id.0].function.is_some_and(RangeFunction::takes_scalar).into(),
+            Op::Negate
+            | Op::VectorOf
+            | Op::Aggregate(_)
+            | Op::CountValues { .. }
+            | Op::Deviation { .. }
+            | Op::Ones
+            | Op::Map(_)
+            | Op::EvaluationTime
+            | Op::OnlyFloats
+            | Op::HistogramFunctions(_)
+            | Op::ScalarOf
+            | Op::Absent(_)
+            | Op::Relabel(_) => 1,
+            Op::Binary { .. }
+            | Op::Set { .. }
+            | Op::Top { .. }
+            | Op::Quantile(_)
+            | Op::MapWith(_)
+            | Op::HistogramQuantile => 2,
+            Op::Clamp | Op::HistogramFraction => 3,
+        }
+    }
 }
 
 /// The side of which several series may match one of the other, and the labels that the result gets
@@ -150,6 +181,12 @@ pub(crate) enum KeptFirst {
     Lowest,
 }
 
+impl fmt::Display for KeptFirst {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == KeptFirst::Highest { "topk" } else { "bottomk" })
+    }
+}
+
 /// The labels that must be equal for two series to match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Matching {
@@ -157,6 +194,6 @@ pub(crate) enum Matching {
     Ignoring(Vec<String>),
 }
 
-/// The index of a selector in its plan.
+/// The index of a scan in its plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SelectorId(pub(crate) usize);
+pub(crate) struct ScanId(pub(crate) usize);

@@ -1,75 +1,186 @@
-//! Recognises the calls of `histogram_quantile` and `histogram_fraction` that may use fine buckets.
+//! The rules that rewrite a logical plan, in the order in which they run.
+//!
+//! The first ones say what a query *means* for deltas, where that differs from scraped samples. The
+//! others are an [`Optimization`] each, and change no result.
 
-use promql_parser::parser::{Expr, MatrixSelector, token};
-
-use super::RangeFunction;
-use super::operators::{grouping, without_parens};
+use super::{Arithmetic, BinaryOp, Op, Plan, Scan, ScanId};
 use crate::fine::Statistic;
+use crate::options::Options;
+use crate::scan::{Output, TopK};
 use crate::source::{AggregateOp, Aggregation, Grouping};
 
-/// A call such as `histogram_quantile(0.99, sum by (le) (rate(buckets[5m])))`.
-pub(super) struct StatisticCall<'a> {
-    pub(super) statistic: Statistic,
-    pub(super) buckets: &'a MatrixSelector,
-    pub(super) function: RangeFunction,
-    pub(super) aggregation: Option<Aggregation>,
+/// With a greater parameter of `topk`, the source returns all series.
+const MAX_TOP_K: f64 = 1000.0;
+
+/// A rule that may move the last operations of a program into the scan among them. It then returns
+/// the number of operations in front of them, and the scan.
+type Fusion = fn(&[Op], &mut [Scan]) -> Option<(usize, ScanId)>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Optimization {
+    /// The source computes the function of each series where its samples are.
+    PushFunction,
+    /// It applies an aggregation that stands directly around that function.
+    PushAggregation,
+    /// It computes the quantile of each fine histogram, and returns no histograms.
+    PushStatistic,
+    /// It leaves out the outputs that `topk` or `bottomk` would drop.
+    PushTopK,
+    /// Equal scans are read once.
+    ShareScans,
 }
 
-impl<'a> StatisticCall<'a> {
-    /// `arguments` are those of one of the two functions.
-    pub(super) fn of(arguments: &[&'a Expr]) -> Option<Self> {
-        let (statistic, histograms) = match *arguments {
-            [quantile, histograms] => (
-                Statistic::Quantile(constant(quantile).filter(|q| (0.0..=1.0).contains(q))?),
-                histograms,
-            ),
-            [lower, upper, histograms] => {
-                (Statistic::Fraction(constant(lower)?, constant(upper)?), histograms)
+impl Optimization {
+    pub const ALL: [Optimization; 5] = [
+        Optimization::PushFunction,
+        Optimization::PushAggregation,
+        Optimization::PushStatistic,
+        Optimization::PushTopK,
+        Optimization::ShareScans,
+    ];
+}
+
+impl Plan {
+    pub(crate) fn rewrite(&mut self, options: &Options) {
+        self.rewrite_with_subqueries(options, &mut 0);
+    }
+
+    /// `scans` is the number of those that have got their numbers.
+    fn rewrite_with_subqueries(&mut self, options: &Options, scans: &mut usize) {
+        if !options.prometheus_semantics {
+            exact_rates(self);
+            self.fuse(fine_buckets);
+        }
+        for optimization in Optimization::ALL {
+            match optimization {
+                _ if options.disabled_optimizations.contains(&optimization) => {}
+                Optimization::PushFunction => push_function(self),
+                Optimization::PushAggregation => self.fuse(push_aggregation),
+                Optimization::PushStatistic => push_statistic(self),
+                Optimization::PushTopK => push_top_k(self),
+                Optimization::ShareScans => share_scans(self),
             }
-            _ => return None,
-        };
-        let (aggregation, rates) = match histograms {
-            Expr::Aggregate(aggregate) => {
-                let op = match aggregate.op.id() {
-                    token::T_SUM => AggregateOp::Sum,
-                    token::T_AVG => AggregateOp::Avg,
-                    _ => return None,
-                };
-                let grouping = Some(grouping(aggregate.modifier.as_ref())).filter(keeps_bounds)?;
-                (Some(Aggregation { op, grouping }), without_parens(&aggregate.expr))
+        }
+        for scan in &mut self.scans {
+            if let Some(subquery) = &mut scan.subquery {
+                subquery.plan.rewrite_with_subqueries(options, scans);
+            } else {
+                *scans += 1;
+                scan.number = *scans;
             }
-            rates => (None, rates),
-        };
-        let Expr::Call(call) = rates else { return None };
-        let function =
-            RangeFunction::named(call.func.name).filter(|function| function.expects_counter())?;
-        let Expr::MatrixSelector(buckets) = without_parens(call.args.args.first()?) else {
-            return None;
-        };
-        Some(StatisticCall { statistic, buckets, function, aggregation })
+        }
+    }
+
+    /// Offers each beginning of the program to a rule.
+    fn fuse(&mut self, rule: Fusion) {
+        for op in std::mem::take(&mut self.program) {
+            self.program.push(op);
+            if let Some((kept, scan)) = rule(&self.program, &mut self.scans) {
+                self.program.truncate(kept);
+                self.program.push(Op::Scan(scan));
+            }
+        }
     }
 }
 
-fn keeps_bounds(grouping: &Grouping) -> bool {
-    let (Grouping::By(labels) | Grouping::Without(labels)) = grouping;
-    labels.iter().any(|label| label == "le") == matches!(grouping, Grouping::By(_))
+/// `rate` and `increase` of deltas are sums of windows, which only the source can compute.
+fn exact_rates(plan: &mut Plan) {
+    plan.scans.iter_mut().for_each(|scan| scan.options.computes_deltas = scan.is_rate());
 }
 
-/// The value of a number, or of the product or quotient of two, as in `$percentile / 100`. `None`
-/// for NaN.
-fn constant(expr: &Expr) -> Option<f64> {
-    let number = |expr: &Expr| match without_parens(expr) {
-        Expr::NumberLiteral(literal) => Some(literal.val),
-        _ => None,
-    };
-    let value = match expr {
-        Expr::Binary(binary) if binary.op.id() == token::T_DIV => {
-            number(&binary.lhs)? / number(&binary.rhs)?
+/// `histogram_quantile(0.99, sum by (le) (rate(buckets[5m])))` and the like use the fine buckets.
+fn fine_buckets(program: &[Op], scans: &mut [Scan]) -> Option<(usize, ScanId)> {
+    let (function, operands) = program.split_last()?;
+    let (parameters, id, aggregation) = match operands {
+        [before @ .., Op::Scan(id)] => (before, *id, None),
+        [before @ .., Op::Scan(id), Op::Aggregate(by)] if keeps_histograms(by) => {
+            (before, *id, Some(by))
         }
-        Expr::Binary(binary) if binary.op.id() == token::T_MUL => {
-            number(&binary.lhs)? * number(&binary.rhs)?
-        }
-        _ => number(expr)?,
+        _ => return None,
     };
-    Some(value).filter(|value| !value.is_nan())
+    let (before, last) = last_constant(parameters)?;
+    let (before, statistic) = match function {
+        Op::HistogramQuantile if (0.0..=1.0).contains(&last) => (before, Statistic::Quantile(last)),
+        Op::HistogramFraction => {
+            let (before, lower) = last_constant(before)?;
+            (before, Statistic::Fraction(lower, last))
+        }
+        _ => return None,
+    };
+    let scan = Some(&mut scans[id.0]).filter(|scan| scan.is_rate() && scan.statistic.is_none())?;
+    scan.aggregation = aggregation.cloned();
+    scan.statistic = Some(statistic);
+    scan.options.output = Output::Histograms;
+    Some((before.len(), id))
+}
+
+fn keeps_histograms(Aggregation { op, grouping }: &Aggregation) -> bool {
+    matches!(op, AggregateOp::Sum | AggregateOp::Avg) && grouping.keeps("le")
+}
+
+/// Splits off the last operand if it is a number, or the product or quotient of two, as in
+/// `$percentile / 100`. NaN does not count.
+fn last_constant(program: &[Op]) -> Option<(&[Op], f64)> {
+    let (before, value) = match program {
+        [before @ .., Op::Number(value)] => (before, *value),
+        [before @ .., Op::Number(left), Op::Number(right), Op::Binary { op, .. }] => match op {
+            BinaryOp::Arithmetic(Arithmetic::Mul) => (before, left * right),
+            BinaryOp::Arithmetic(Arithmetic::Div) => (before, left / right),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    (!value.is_nan()).then_some((before, value))
+}
+
+fn push_function(plan: &mut Plan) {
+    for scan in &mut plan.scans {
+        scan.options.computes_samples = scan.is_computable();
+        scan.options.computes_deltas |= scan.is_latest();
+    }
+}
+
+fn push_aggregation(program: &[Op], scans: &mut [Scan]) -> Option<(usize, ScanId)> {
+    let [before @ .., Op::Scan(id), Op::Aggregate(aggregation)] = program else { return None };
+    let scan = &mut scans[id.0];
+    if !scan.is_computable() || scan.aggregation.is_some() || scan.statistic.is_some() {
+        return None;
+    }
+    scan.aggregation = Some(aggregation.clone());
+    Some((before.len(), *id))
+}
+
+fn push_statistic(plan: &mut Plan) {
+    for scan in &mut plan.scans {
+        scan.options.output = scan.statistic.map_or(scan.options.output, Output::Statistic);
+    }
+}
+
+/// The operation stays in the plan, since the source may return more outputs.
+fn push_top_k(plan: &mut Plan) {
+    for ops in plan.program.windows(3) {
+        if let [Op::Number(count), Op::Scan(id), Op::Top { kept_first, grouping }] = ops
+            && *grouping == Grouping::By(Vec::new())
+            && (1.0..=MAX_TOP_K).contains(count)
+            && let options = &mut plan.scans[id.0].options
+            && options.computes_deltas
+            && options.output == Output::Values
+        {
+            options.output = Output::TopK(TopK { count: *count as usize, kept_first: *kept_first });
+        }
+    }
+}
+
+fn share_scans(plan: &mut Plan) {
+    let mut new_ids = Vec::new();
+    for scan in std::mem::take(&mut plan.scans) {
+        let known = plan.scans.iter().position(|known| known.has_same_result(&scan));
+        new_ids.push(ScanId(known.unwrap_or(plan.scans.len())));
+        plan.scans.extend(known.is_none().then_some(scan));
+    }
+    for op in &mut plan.program {
+        if let Op::Scan(id) = op {
+            *id = new_ids[id.0];
+        }
+    }
 }

@@ -1,119 +1,194 @@
-//! The span in which a read runs, and by which the report of its query names it.
+//! Writes a plan, with its scans and operations in PromQL as far as that has words for them.
 
-use std::fmt::{self, Display};
+use std::fmt::{self, Display, Formatter};
 
-use tracing::{Span, debug_span};
+use serde::Serialize;
 use tributary_model::{Duration, METRIC_NAME};
 use tributary_store::{MatchOp, Matcher};
+use ts_rs::TS;
 
-use crate::plan::RangeFunction;
-use crate::report::TARGET;
-use crate::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SamplesRequest, TimeMs,
-};
+use super::{GroupSide, Matching, Op, Plan, RangeFunction, Root, Scan};
+use crate::fine::Statistic;
+use crate::scan::Output;
+use crate::source::{Aggregation, Grouping, TimeMs};
 
-/// The span of a read of `what`, such as "labels of ", of the series that match.
-pub(super) fn for_matchers(what: &str, matchers: &[Matcher]) -> Span {
-    debug_span!(target: TARGET, "select", selector = %format_args!("{what}{}", Selector(matchers)))
-}
-
-/// The span of a read of `what` of the series that a request computes from deltas.
-pub(super) fn for_aggregate(what: &str, request: &AggregateRequest) -> Span {
-    let AggregateRequest { matchers, offset, function, aggregation, .. } = request;
-    let range_ms = function.range_ms();
-    let function = match function {
-        SampleFunction::Latest { .. } => None,
-        SampleFunction::Increase { .. } => Some(RangeFunction::Increase),
-        SampleFunction::Rate { .. } => Some(RangeFunction::Rate),
-    };
-    let request = Request { matchers, offset: *offset, function, range_ms, aggregation };
-    debug_span!(target: TARGET, "select", selector = %format_args!("{what}{request}"))
-}
-
-/// The span of a request that is computed from stored samples.
-pub(super) fn for_samples(request: &SamplesRequest) -> Span {
-    let SamplesRequest { offset, function, range_ms, .. } = *request;
-    let SamplesRequest { matchers, aggregation, .. } = request;
-    let request = Request { matchers, offset, function, range_ms, aggregation };
-    debug_span!(target: TARGET, "select", selector = %format_args!("stored samples of {request}"))
+/// A step of a query's plan. Its operands are the following steps that are one level deeper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, TS)]
+#[ts(optional_fields)]
+pub struct PlanStep {
+    pub depth: usize,
+    pub text: String,
+    /// The number of a scan, which its read in the report has too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scan: Option<usize>,
 }
 
 /// Writes matchers in PromQL.
-struct Selector<'a>(&'a [Matcher]);
+pub(crate) struct SelectorText<'a>(pub(crate) &'a [Matcher]);
 
-impl Display for Selector<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Plan {
+    /// Appends the steps from the result down to the scans.
+    pub(crate) fn describe(&self, depth: usize, steps: &mut Vec<PlanStep>) {
+        if let Root::Text(text) = &self.root {
+            return steps.push(PlanStep { depth, text: format!("{text:?}"), scan: None });
+        }
+        let operands = self.operands();
+        let mut waiting = vec![(self.program.len() - 1, depth)];
+        while let Some((position, depth)) = waiting.pop() {
+            waiting.extend(operands[position].iter().rev().map(|operand| (*operand, depth + 1)));
+            let op = &self.program[position];
+            let Op::Scan(id) = op else {
+                steps.push(PlanStep { depth, text: op.to_string(), scan: None });
+                continue;
+            };
+            let scan = &self.scans[id.0];
+            if let Some(subquery) = &scan.subquery {
+                steps.push(PlanStep { depth, text: scan.to_string(), scan: None });
+                subquery.plan.describe(depth + 1, steps);
+            } else {
+                let text = format!("scan {scan}{}", scan.remarks());
+                steps.push(PlanStep { depth, text, scan: Some(scan.number) });
+            }
+        }
+    }
+}
+
+impl Scan {
+    /// What PromQL cannot say about a scan.
+    fn remarks(&self) -> String {
+        let mut remarks = String::new();
+        if !self.options.computes_samples && !self.options.computes_deltas {
+            remarks += ", as samples";
+        }
+        match self.options.output {
+            Output::TopK(top_k) => {
+                remarks += &format!(", for {} {}", top_k.kept_first, top_k.count);
+            }
+            Output::Histograms => remarks += ", as histograms",
+            Output::Values | Output::Statistic(_) => {}
+        }
+        remarks
+    }
+}
+
+impl Display for Scan {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let duration = |ms: TimeMs| Duration::ms(ms.unsigned_abs()).to_string();
+        let mut text = match &self.subquery {
+            Some(_) => "subquery".into(),
+            None => SelectorText(&self.matchers).to_string(),
+        };
+        if let Some(range_ms) = self.range_ms {
+            let step = self.subquery.as_ref().map(|of| of.step.map(duration).unwrap_or_default());
+            let step = step.map(|step| format!(":{step}")).unwrap_or_default();
+            text += &format!("[{}{step}]", duration(range_ms));
+        }
+        if let Some(at) = self.at {
+            text += &format!(" @ {}", at as f64 / 1000.0);
+        }
+        if self.offset != 0 {
+            let sign = if self.offset < 0 { "-" } else { "" };
+            text += &format!(" offset {sign}{}", duration(self.offset));
+        }
+        if let Some(function) = self.function.map(RangeFunction::name) {
+            text = format!("{function}({text})");
+        }
+        if let Some(aggregation) = &self.aggregation {
+            text = format!("{aggregation} ({text})");
+        }
+        match self.statistic {
+            None => f.write_str(&text),
+            Some(Statistic::Quantile(quantile)) => {
+                write!(f, "histogram_quantile({quantile}, {text})")
+            }
+            Some(Statistic::Fraction(lower, upper)) => {
+                write!(f, "histogram_fraction({lower}, {upper}, {text})")
+            }
+        }
+    }
+}
+
+impl Display for Op {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let name = match self {
+            Op::Number(value) => return write!(f, "{value}"),
+            Op::Binary { op, to_bool, matching, group } => {
+                write!(f, "{}{}{matching}", op.symbol(), if *to_bool { " bool" } else { "" })?;
+                return match group {
+                    Some(GroupSide::Left(names)) => write!(f, " group_left ({})", names.join(", ")),
+                    Some(GroupSide::Right(names)) => {
+                        write!(f, " group_right ({})", names.join(", "))
+                    }
+                    None => Ok(()),
+                };
+            }
+            Op::Set { op, matching } => {
+                return write!(f, "{}{matching}", ["and", "or", "unless"][*op as usize]);
+            }
+            Op::Aggregate(aggregation) => return write!(f, "{aggregation}"),
+            Op::Top { kept_first, grouping } => return write!(f, "{kept_first}{grouping}"),
+            Op::Quantile(grouping) => return write!(f, "quantile{grouping}"),
+            Op::CountValues { label, grouping } => {
+                return write!(f, "count_values {label:?}{grouping}");
+            }
+            Op::Deviation { is_root, grouping } => {
+                return write!(f, "{}{grouping}", if *is_root { "stddev" } else { "stdvar" });
+            }
+            Op::Relabel(relabel) => return write!(f, "set the label {}", relabel.target()),
+            Op::Map(function) => function.0,
+            Op::MapWith(function) => ["round", "clamp_min", "clamp_max"][*function as usize],
+            Op::HistogramFunctions(function) => function.name(),
+            Op::Scan(_) => "scan",
+            Op::Time => "time",
+            Op::Negate => "negate",
+            Op::VectorOf => "vector",
+            Op::ScalarOf => "scalar",
+            Op::Ones => "group",
+            Op::Clamp => "clamp",
+            Op::EvaluationTime => "timestamp",
+            Op::OnlyFloats => "sort",
+            Op::Absent(_) => "absent",
+            Op::HistogramQuantile => "histogram_quantile",
+            Op::HistogramFraction => "histogram_fraction",
+        };
+        f.write_str(name)
+    }
+}
+
+impl Display for Aggregation {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", ["sum", "avg", "min", "max", "count"][self.op as usize], self.grouping)
+    }
+}
+
+/// It is empty, or begins with a space.
+impl Display for Grouping {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Grouping::By(names) if names.is_empty() => Ok(()),
+            Grouping::By(names) => write!(f, " by ({})", names.join(", ")),
+            Grouping::Without(names) => write!(f, " without ({})", names.join(", ")),
+        }
+    }
+}
+
+/// It is empty, or begins with a space.
+impl Display for Matching {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Matching::Ignoring(names) if names.is_empty() => Ok(()),
+            Matching::Ignoring(names) => write!(f, " ignoring ({})", names.join(", ")),
+            Matching::On(names) => write!(f, " on ({})", names.join(", ")),
+        }
+    }
+}
+
+impl Display for SelectorText<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let is_name = |one: &&Matcher| one.name() == METRIC_NAME && one.op() == MatchOp::Equal;
-        let name = self.0.iter().find(is_name);
-        f.write_str(name.map_or("", Matcher::value))?;
-        let mut others = self.0.iter().filter(|matcher| !is_name(matcher)).peekable();
-        if name.is_some() && others.peek().is_none() {
-            return Ok(());
-        }
-        f.write_str("{")?;
-        write_list(f, others)?;
-        f.write_str("}")
+        let name = self.0.iter().find(is_name).map_or("", Matcher::value);
+        let others = self.0.iter().filter(|matcher| !is_name(matcher));
+        let others = Vec::from_iter(others.map(Matcher::to_string)).join(", ");
+        if others.is_empty() { f.write_str(name) } else { write!(f, "{name}{{{others}}}") }
     }
-}
-
-/// Writes a request in PromQL.
-struct Request<'a> {
-    matchers: &'a [Matcher],
-    offset: TimeMs,
-    function: Option<RangeFunction>,
-    range_ms: TimeMs,
-    aggregation: &'a Option<Aggregation>,
-}
-
-impl Display for Request<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Request { matchers, offset, function, range_ms, aggregation } = self;
-        if let Some(aggregation) = aggregation {
-            write_aggregation(f, aggregation)?;
-            f.write_str(" (")?;
-        }
-        let selector = Selector(matchers);
-        let range = Duration::ms(range_ms.unsigned_abs());
-        match function {
-            None => write!(f, "{selector}")?,
-            Some(RangeFunction::Timestamp) => write!(f, "timestamp({selector}")?,
-            Some(function) => write!(f, "{}({selector}[{range}]", function.name())?,
-        }
-        if *offset != 0 {
-            let sign = if *offset < 0 { "-" } else { "" };
-            write!(f, " offset {sign}{}", Duration::ms(offset.unsigned_abs()))?;
-        }
-        if function.is_some() {
-            f.write_str(")")?;
-        }
-        if aggregation.is_some() {
-            f.write_str(")")?;
-        }
-        Ok(())
-    }
-}
-
-fn write_aggregation(f: &mut fmt::Formatter<'_>, aggregation: &Aggregation) -> fmt::Result {
-    let op = match aggregation.op {
-        AggregateOp::Sum => "sum",
-        AggregateOp::Avg => "avg",
-        AggregateOp::Min => "min",
-        AggregateOp::Max => "max",
-        AggregateOp::Count => "count",
-    };
-    let (keyword, labels) = match &aggregation.grouping {
-        Grouping::By(labels) => ("by", labels),
-        Grouping::Without(labels) => ("without", labels),
-    };
-    write!(f, "{op} {keyword} (")?;
-    write_list(f, labels.iter())?;
-    f.write_str(")")
-}
-
-fn write_list(f: &mut fmt::Formatter<'_>, items: impl Iterator<Item: Display>) -> fmt::Result {
-    for (index, item) in items.enumerate() {
-        let separator = if index > 0 { ", " } else { "" };
-        write!(f, "{separator}{item}")?;
-    }
-    Ok(())
 }

@@ -144,8 +144,10 @@ impl RunningRead {
 
 impl Visit for RunningRead {
     fn record_u64(&mut self, field: &Field, value: u64) {
-        if field.name() == "label_sets" {
-            self.label_sets = self.label_sets.saturating_add(value);
+        match field.name() {
+            "label_sets" => self.label_sets = self.label_sets.saturating_add(value),
+            "scan" => self.report.scan = Some(value as usize),
+            _ => {}
         }
     }
 

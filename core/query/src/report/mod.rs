@@ -6,7 +6,7 @@
 //! ```text
 //! request                                  the root: one for each request or query of a rule
 //! ├─ wait_for_slot, parse                  a span with the name of a Phase is timed
-//! ├─ select{selector}                      one read, with its own phases and counts
+//! ├─ select{selector, scan}                one read, with its own phases and counts
 //! │  ├─ open
 //! │  ├─ event{source, reason, label}       whether it reads aggregates, and why not
 //! │  ├─ find{label_sets}, read             in any number of tasks

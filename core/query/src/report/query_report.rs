@@ -28,6 +28,9 @@ pub struct QueryReport {
 pub struct ReadReport {
     /// The selector, with the function and the aggregation that the store computes for it.
     pub selector: String,
+    /// The number of the scan in the plan of a PromQL query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scan: Option<usize>,
     /// What span metrics were read from: "aggregates", "label sets" or "aggregates and label sets".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,

@@ -25,7 +25,6 @@
 //! names.
 
 mod active_ranges;
-mod beside_stored;
 mod boundaries;
 mod call_exemplars;
 mod columns;
@@ -43,7 +42,7 @@ mod reading;
 mod requested_series;
 mod resolution;
 mod samples;
-mod select_span;
+mod scan;
 mod service_graph;
 mod shard_reader;
 mod sharing;
@@ -59,9 +58,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
-use tracing::{Instrument, debug_span};
+use tracing::{Instrument, Span, debug_span};
 use tributary_disk::{DiskError, ErrorKind};
-use tributary_model::{Feed, Labels, Naming, Tenant};
+use tributary_model::{Feed, Naming, Tenant};
 use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
@@ -80,10 +79,12 @@ use self::sharing::HeavyAggregations;
 use self::sums::{NeedsLabelSets, exact_name};
 use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
+use crate::plan::SelectorText;
 use crate::report::{TARGET, current_counters};
+use crate::scan::Output;
 use crate::source::{
-    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, SamplesRequest,
-    Selection, Series, SeriesSet, SeriesSource, SourceError, TopK,
+    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, ScanRequest,
+    ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError, SpanSource,
 };
 
 #[derive(Clone)]
@@ -191,6 +192,23 @@ impl SpanSeries {
         &self.options.memory
     }
 
+    /// Computes a statistic of the fine buckets of each output, without holding all of them in
+    /// memory. Returns `None` if the request selects any other deltas than one latency of spans.
+    pub async fn statistic(
+        &self,
+        request: &AggregateRequest,
+        statistic: Statistic,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let output = Output::Statistic(statistic);
+        let read = |source: Self| async move { source.read_fine_buckets(request, output).await };
+        let span = read_span("fine buckets of ", &request.matchers);
+        let Some(mut found) = self.read_sums(request, read).instrument(span).await? else {
+            return Ok(None);
+        };
+        let warnings = found.samples.warnings;
+        Ok(found.statistics.pop().map(|rows| AggregatedSeries { warnings, ..rows }))
+    }
+
     /// Lets the views of one selection load as many bytes of labels and samples as a query may
     /// have, and has their reads counted in the query's report.
     fn limit_reads(&self, views: &mut [View]) {
@@ -285,96 +303,53 @@ impl SpanSeries {
 #[async_trait]
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let span = select_span::for_matchers("", &selection.matchers);
+        let span = read_span("", &selection.matchers);
         with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).instrument(span).await
     }
 
-    async fn aggregate_samples(
-        &self,
-        request: &SamplesRequest,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        if self.names_span_metric(&request.matchers) || self.selects_episodes(&request.matchers) {
-            return Ok(None);
-        }
-        let span = select_span::for_samples(request);
-        let read = |source: Self| async move { source.read_sample_aggregates(request).await };
-        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(span)
-            .await
+    async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
+        self.read_scan(request).await
     }
 
-    fn computes(&self, request: &AggregateRequest) -> bool {
-        !request.function.is_latest() || self.adds_up_counters(&request.matchers)
+    async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
+        let span = read_span("labels of ", &request.selection.matchers);
+        with_retries(|| Box::pin(self.list_with_service_graph(request))).instrument(span).await
     }
 
-    async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let span = select_span::for_matchers("stored samples of ", &selection.matchers);
-        with_retries(|| Box::pin(self.read_stored(selection))).instrument(span).await
+    async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
+        let span = read_span("exemplars of ", &selection.matchers);
+        with_retries(|| Box::pin(self.read_exemplars(selection))).instrument(span).await
     }
+}
 
+#[async_trait]
+impl SpanSource for SpanSeries {
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         let read = |source: Self| async move { source.read_aggregate(request, None).await };
-        self.read_sums("", request, read).await
-    }
-
-    async fn aggregate_top_k(
-        &self,
-        request: &AggregateRequest,
-        top_k: TopK,
-    ) -> Result<AggregatedSeries, SourceError> {
-        let read = |source: Self| async move { source.read_aggregate(request, Some(top_k)).await };
-        self.read_sums("", request, read).await
-    }
-
-    async fn aggregate_beside_stored(
-        &self,
-        request: &AggregateRequest,
-        stored: &[&Labels],
-    ) -> Result<AggregatedSeries, SourceError> {
-        let span = select_span::for_aggregate("", request);
-        with_retries(|| Box::pin(self.read_beside_stored(request, stored))).instrument(span).await
+        self.read_sums(request, read).instrument(read_span("sums of ", &request.matchers)).await
     }
 
     async fn fine_histograms(
         &self,
         request: &AggregateRequest,
+        by_step: bool,
     ) -> Result<FineHistograms, SourceError> {
-        let read = |source: Self| async move {
-            source.read_fine_histograms(request, StepSums::packed).await
-        };
-        self.read_sums("fine buckets of ", request, read).await
-    }
-
-    async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
-        let read = |source: Self| async move {
-            source.read_fine_histograms(request, StepSums::packed_total).await
-        };
-        self.read_sums("fine buckets of ", request, read).await
-    }
-
-    async fn statistic(
-        &self,
-        request: &AggregateRequest,
-        statistic: Statistic,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let read = |source: Self| async move { source.read_statistic(request, statistic).await };
-        self.read_sums("fine buckets of ", request, read).await
-    }
-
-    async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
-        let span = select_span::for_matchers("labels of ", &request.selection.matchers);
-        with_retries(|| Box::pin(self.list_with_service_graph(request))).instrument(span).await
-    }
-
-    async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        let span = select_span::for_matchers("exemplars of ", &selection.matchers);
-        with_retries(|| Box::pin(self.read_exemplars(selection))).instrument(span).await
+        let pack = if by_step { StepSums::packed } else { StepSums::packed_total };
+        let read = |source: Self| async move { source.read_fine_histograms(request, pack).await };
+        let span = read_span("fine buckets of ", &request.matchers);
+        self.read_sums(request, read).instrument(span).await
     }
 
     async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        let span = select_span::for_matchers("exemplars of calls ", &selection.matchers);
+        let span = read_span("exemplars of calls ", &selection.matchers);
         with_retries(|| Box::pin(self.read_call_exemplars(selection))).instrument(span).await
     }
+}
+
+/// The span by which the report of a query names a read of `what` of the series that match.
+fn read_span(what: &str, matchers: &[Matcher]) -> Span {
+    let selector = SelectorText(matchers);
+    debug_span!(target: TARGET, "select", selector = %format_args!("{what}{selector}"))
 }
 
 /// The matchers select some of a group's series, but not all of them.

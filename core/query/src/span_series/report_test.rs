@@ -55,12 +55,7 @@ async fn report_names_the_source_and_the_label_that_the_aggregates_lack() {
     for (query, expected, label, label_sets) in [
         ("sum by (service_name) (rate(M[1m]))", "aggregates", None, SERVICES),
         ("sum by (span_name) (increase(M[1m] offset 10s))", "label sets", Some("span_name"), 80),
-        (
-            r#"sum by () (rate(M{service_version="1"}[1m]))"#,
-            "label sets",
-            Some("service_version"),
-            80,
-        ),
+        (r#"sum (rate(M{service_version="1"}[1m]))"#, "label sets", Some("service_version"), 80),
         ("max without (span_name) (M)", "label sets", None, 80),
     ] {
         let query = query.replace('M', CALLS);
@@ -185,7 +180,7 @@ async fn aggregation_of_stored_samples_is_one_read_with_the_samples_of_all_cores
     let query = "sum by (job) (changes(up[1m]))";
     let report = report(&HalfElsewhere::without_losses(&source), query).await;
     let [read] = &report.reads[..] else { panic!("{report:?}") };
-    assert_eq!(read.selector, format!("stored samples of {query}"));
+    assert_eq!(read.selector, query);
     assert_eq!((read.counts.samples, read.other_cores.len()), (60, 2));
 }
 

@@ -1,5 +1,10 @@
-//! Reads a span metric whose name stored series have too, such as those that a Collector has
-//! written before a migration.
+//! Chooses what a scan reads.
+//!
+//! | the selector matches | the result has |
+//! |---|---|
+//! | only stored samples | rows that the shards have computed from them |
+//! | deltas, and the function is computed from windows | rows of the deltas, and the stored samples |
+//! | anything else | the samples of all series |
 //!
 //! A stored series with all the labels of a series of spans is left out, so that its spans do not
 //! count twice. Finding those takes every label set. But Prometheus and the Collector give their
@@ -10,13 +15,14 @@
 use std::collections::BTreeSet;
 
 use tracing::debug;
-use tributary_model::Labels;
 
 use super::SpanSeries;
+use super::nodes::with_retries;
 use super::sums::exact_name;
 use crate::report::TARGET;
+use crate::scan::{Output, ScanRequest, ScanResult, Stage};
 use crate::source::{
-    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SourceError,
+    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, Series, SourceError,
 };
 
 const JOB: &str = "job";
@@ -26,24 +32,74 @@ pub(super) const REASON: &str = "the selector also matches stored series, which 
     own";
 
 impl SpanSeries {
-    pub(super) async fn read_beside_stored(
+    pub(super) async fn read_scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
+        if let Some(rows) = self.computed_from_samples(request).await? {
+            return Ok(ScanResult { rows: vec![rows], ..ScanResult::default() });
+        }
+        let selection = request.selection();
+        let is_computed =
+            |of: &AggregateRequest| !of.function.is_latest() || self.adds_up_counters(&of.matchers);
+        let Some(of_deltas) = &request.of_deltas().filter(is_computed) else {
+            let series = with_retries(|| Box::pin(self.read_with_delta_histograms(&selection)));
+            return Ok(series.await?.into());
+        };
+        let stored = with_retries(|| Box::pin(self.read_stored(&selection))).await?;
+        let output = request.options.output;
+        let read = |source: Self| async move { source.read_fine_buckets(of_deltas, output).await };
+        if let Output::Histograms | Output::Statistic(_) = output
+            && let Some(mut fine) = self.read_sums(of_deltas, read).await?
+        {
+            fine.samples.add(stored);
+            return Ok(fine);
+        }
+        let rows = if stored.series.is_empty() {
+            let top_k = if let Output::TopK(top_k) = output { Some(top_k) } else { None };
+            let read = |source: Self| async move { source.read_aggregate(of_deltas, top_k).await };
+            self.read_sums(of_deltas, read).await?
+        } else {
+            with_retries(|| Box::pin(self.read_beside_stored(of_deltas, &stored.series))).await?
+        };
+        Ok(ScanResult { rows: vec![rows], ..stored.into() })
+    }
+
+    /// The final rows, if the selector matches only stored samples and the shards can compute them.
+    async fn computed_from_samples(
+        &self,
+        request: &ScanRequest,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let matchers = &request.matchers;
+        if !request.options.computes_samples
+            || self.names_span_metric(matchers)
+            || self.selects_episodes(matchers)
+        {
+            return Ok(None);
+        }
+        // Stored samples are never moved back.
+        let request = &ScanRequest { options: Default::default(), ..request.clone() };
+        let read = |source: Self| async move { source.read_sample_aggregates(request).await };
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read).await
+    }
+
+    /// Returns each series, or else partial sums of series that all differ from the stored ones.
+    async fn read_beside_stored(
         &self,
         request: &AggregateRequest,
-        stored: &[&Labels],
+        stored: &[Series],
     ) -> Result<AggregatedSeries, SourceError> {
         if let Some(by_job) = self.sum_by_job(request) {
-            let jobs: Option<BTreeSet<_>> = stored.iter().map(|labels| labels.get(JOB)).collect();
+            let jobs: Option<BTreeSet<_>> = stored.iter().map(|of| of.labels.get(JOB)).collect();
             if let Some(jobs) = jobs {
                 let sums = Box::pin(self.read_aggregate(&by_job, None)).await?;
                 let mut of_sums = sums.labels.iter().filter_map(|labels| labels.get(JOB));
                 if !of_sums.any(|job| jobs.contains(job)) {
-                    return Ok(sums);
+                    return Ok(AggregatedSeries { stage: Stage::Partial, ..sums });
                 }
             }
             debug!(target: TARGET, overriding_reason = REASON, "reading each series");
         }
         let of_series = AggregateRequest { aggregation: None, ..request.clone() };
-        Box::pin(self.read_aggregate(&of_series, None)).await
+        let series = Box::pin(self.read_aggregate(&of_series, None)).await?;
+        Ok(AggregatedSeries { stage: Stage::Series, ..series })
     }
 
     /// The request that also groups by `job`, if it is a `sum by` of the `rate` or `increase` of a

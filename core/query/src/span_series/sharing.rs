@@ -12,10 +12,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use tracing::{Instrument, debug};
+use tracing::debug;
 
+use super::SpanSeries;
 use super::nodes::with_retries;
-use super::{SpanSeries, select_span};
 use crate::source::{AggregateRequest, Aggregation, Grouping, Selection, SourceError};
 
 /// The most aggregations that are remembered. Beyond that, all are tried anew.
@@ -47,16 +47,13 @@ struct SharedRun<'a> {
 }
 
 impl SpanSeries {
-    /// Reads an aggregate of span metrics. `part` says in the query's report what is read of it.
+    /// Reads an aggregate of span metrics.
     pub(super) async fn read_sums<T, F: Future<Output = Result<T, SourceError>> + Send>(
         &self,
-        part: &str,
         request: &AggregateRequest,
         read: impl Fn(SpanSeries) -> F,
     ) -> Result<T, SourceError> {
-        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(select_span::for_aggregate(part, request))
-            .await
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read).await
     }
 
     /// Runs a read, and shares it with the other cores if it is a heavy aggregation. Without an

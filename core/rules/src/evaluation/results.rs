@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
+use tributary_query::MemoryCheck;
 use tributary_query::source::{
-    AggregateRequest, AggregatedSeries, SamplesRequest, Selection, Series, SeriesSet, SeriesSource,
-    SourceError, TopK,
+    ScanRequest, ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
-use tributary_query::{MemoryCheck, Statistic};
 use tributary_store::Matcher;
 
 pub(crate) type Points = BTreeMap<i64, SampleValue>;
@@ -92,56 +91,18 @@ impl SeriesSource for WithResults<'_> {
         self.added_to(stored.select(selection).await?, selection)
     }
 
-    async fn aggregate_samples(
-        &self,
-        request: &SamplesRequest,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let Some(stored) = self.stored else { return Ok(None) };
-        if self.results.iter().any(|results| results.matching(&request.matchers).next().is_some()) {
-            return Ok(None);
+    async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
+        let has_results = |results: &&Results| results.matching(&request.matchers).next().is_some();
+        let mut all = ScanResult::default();
+        if let Some(stored) = self.stored {
+            if !self.results.iter().any(has_results) {
+                return stored.scan(request).await;
+            }
+            let request = request.for_each_series();
+            all.add(stored.scan(&request).await?, &request);
         }
-        stored.aggregate_samples(request).await
-    }
-
-    fn computes(&self, request: &AggregateRequest) -> bool {
-        self.stored.is_some_and(|stored| stored.computes(request))
-    }
-
-    async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let Some(stored) = self.stored else { return self.select(selection).await };
-        self.added_to(stored.select_stored(selection).await?, selection)
-    }
-
-    async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
-        let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
-        stored.aggregate(request).await
-    }
-
-    async fn aggregate_top_k(
-        &self,
-        request: &AggregateRequest,
-        top_k: TopK,
-    ) -> Result<AggregatedSeries, SourceError> {
-        let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
-        stored.aggregate_top_k(request, top_k).await
-    }
-
-    async fn aggregate_beside_stored(
-        &self,
-        request: &AggregateRequest,
-        labels: &[&Labels],
-    ) -> Result<AggregatedSeries, SourceError> {
-        let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
-        stored.aggregate_beside_stored(request, labels).await
-    }
-
-    async fn statistic(
-        &self,
-        request: &AggregateRequest,
-        statistic: Statistic,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let Some(stored) = self.stored else { return Ok(None) };
-        stored.statistic(request, statistic).await
+        all.samples = self.added_to(all.samples, &request.selection())?;
+        Ok(all)
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Family, GRID_NS, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError, SpanSource,
 };
 use tributary_query::{FineHistogram, FineHistograms, HistogramSum, Steps};
 use tributary_runtime::DAY_MS;
@@ -40,7 +40,7 @@ impl Budget {
 /// Returns the budgets of all services or of one, in the period that ends at `to_ms`, and the
 /// warnings of the source. One pass over the aggregates gives all of their counts.
 pub async fn budgets(
-    source: &dyn SeriesSource,
+    source: &dyn SpanSource,
     tenant: &Tenant,
     naming: &Naming,
     objectives: &Objectives,
@@ -65,7 +65,7 @@ pub async fn budgets(
         aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(by) }),
         only_complete: false,
     };
-    let found = source.fine_histograms(&request).await?;
+    let found = source.fine_histograms(&request, true).await?;
     let mut services = BTreeMap::<&str, Requests>::new();
     for series in found.series.iter().filter(|series| series.calls[0] > 0.0) {
         let service = series.labels.get(&naming.service).unwrap_or_default();

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Family, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError,
 };
+use tributary_query::span_series::SpanSeries;
 use tributary_query::{Statistic, Steps};
 use tributary_store::{MatchOp, Matcher};
 
@@ -30,7 +31,7 @@ const MAX_NAMES_BYTES: usize = 512 << 10;
 
 /// Returns the thresholds that the last seven days suggest, given the present ones.
 pub(crate) async fn derive_thresholds(
-    source: &dyn SeriesSource,
+    source: &SpanSeries,
     (tenant, naming): (&Tenant, &Naming),
     present: &Thresholds,
     now_ms: i64,
@@ -69,7 +70,7 @@ pub(crate) async fn derive_thresholds(
 
 /// The requests of a tenant up to a time.
 struct History<'a> {
-    source: &'a dyn SeriesSource,
+    source: &'a SpanSeries,
     tenant: &'a Tenant,
     naming: &'a Naming,
     now_ms: i64,

@@ -60,8 +60,7 @@ impl Operator for Set {
         if op != SetOp::Or {
             return Ok(Operand::Vector(left));
         }
-        left.labels.extend(right.labels);
-        left.columns.append(right.columns);
+        left.append(right);
         Ok(Operand::Vector(left.merge_equal_rows()?))
     }
 }

@@ -14,9 +14,6 @@ use crate::eval::meter::Meter;
 use crate::eval::operator::{Operand, Operator};
 use crate::plan::RangeFunction;
 
-/// The endings of counter names.
-pub(crate) const COUNTER_ENDINGS: [&str; 4] = ["_total", "_sum", "_count", "_bucket"];
-
 pub(crate) struct Rate {
     series: Arc<[Samples]>,
     ranges: SelectorRanges,
@@ -74,14 +71,8 @@ impl Operator for Rate {
 
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
         for (row, series) in self.series.iter().enumerate() {
-            let name = series.labels.get(METRIC_NAME).unwrap_or_default();
-            let counter = COUNTER_ENDINGS.iter().any(|ending| name.ends_with(ending));
-            if self.function.expects_counter()
-                && !name.is_empty()
-                && !counter
-                && !self.out.is_empty_row(row)
-            {
-                notes.possible_non_counter(name);
+            if self.function.expects_counter() && !self.out.is_empty_row(row) {
+                notes.check_counter_name(series.labels.get(METRIC_NAME).unwrap_or_default());
             }
         }
         let labels = self.series.iter().map(|s| s.labels.clone()).collect();

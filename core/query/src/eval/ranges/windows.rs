@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::samples::Samples;
+use crate::plan::Scan;
 use crate::source::TimeMs;
 use crate::steps::Steps;
 
@@ -30,6 +31,11 @@ pub(crate) struct SelectorRanges {
 }
 
 impl SelectorRanges {
+    pub(crate) fn of(scan: &Scan, steps: Steps, lookback: TimeMs) -> Self {
+        let length = scan.range_ms.unwrap_or(lookback);
+        SelectorRanges { steps, offset: scan.offset, at: scan.at, length }
+    }
+
     /// Returns the sample range of each evaluation time.
     pub(crate) fn over(
         &self,

@@ -164,7 +164,7 @@ async fn values(source: &SpanSeries, query: &str, steps: Steps) -> Vec<f64> {
 
 /// Whether two numbers differ by no more than the rounding of sums in another order.
 fn is_close(found: f64, expected: f64) -> bool {
-    (found - expected).abs() <= 1e-11 * expected.abs()
+    found.to_bits() == expected.to_bits() || (found - expected).abs() <= 1e-11 * expected.abs()
 }
 
 #[track_caller]

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::history::{History, long_histories, short_histories};
 use super::question::{Question, dashboard_times, questions, short_times};
 use super::{HalfElsewhere, MIDNIGHT_MS, ask, ask_engine, expected, like_prometheus, matrix};
-use crate::QueryResult;
+use crate::{Engine, Optimization, Options, QueryResult};
 
 proptest! {
     #![proptest_config(config(24))]
@@ -65,12 +65,17 @@ async fn check_every_way(history: &History, questions: &[Question]) -> Result<()
     let many_tasks = outcome.source(32);
     let with_others = HalfElsewhere::of(&outcome.source(3));
     let mut references = Vec::new();
-    for question in questions {
+    for (question, optimization) in questions.iter().zip(Optimization::ALL.into_iter().cycle()) {
         let steps = question.steps(history.complete_to_s);
         let query = question.query_of_label_sets();
         let reference = ask(&one_task, &query, steps).await;
         if let Some(difference) = expected::difference(&outcome, question, steps, &reference) {
             return Err(format!("{query} at {steps:?}: {difference}"));
+        }
+        let options = Options { disabled_optimizations: vec![optimization], ..Options::default() };
+        let answer = ask_engine(&Engine::new(options), &one_task, &query, steps).await;
+        if let Some(difference) = difference(&answer, &reference, super::is_close) {
+            return Err(format!("{query} at {steps:?} without {optimization:?}: {difference}"));
         }
         references.push(reference);
     }

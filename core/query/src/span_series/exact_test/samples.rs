@@ -1,7 +1,6 @@
 //! Tests that functions and aggregations of stored samples are the same when the shards compute
 //! them as when the engine does (decision 0081).
 
-use async_trait::async_trait;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -13,33 +12,8 @@ use super::properties::{config, run};
 use super::{
     HOUR_S, HalfElsewhere, World, ask, assert_close, group, merged, spans, steps, time_ms, values,
 };
-use crate::source::{
-    AggregateRequest, AggregatedSeries, Selection, SeriesSet, SeriesSource, SourceError,
-};
 use crate::span_series::{Options, SpanSeries};
-use crate::{Engine, Params, Steps};
-
-/// A source that leaves all functions of stored samples to the engine.
-struct WithoutPushdown(SpanSeries);
-
-#[async_trait]
-impl SeriesSource for WithoutPushdown {
-    async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        self.0.select(selection).await
-    }
-
-    fn computes(&self, request: &AggregateRequest) -> bool {
-        self.0.computes(request)
-    }
-
-    async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        self.0.select_stored(selection).await
-    }
-
-    async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
-        self.0.aggregate(request).await
-    }
-}
+use crate::{Engine, Optimization, Params, Steps};
 
 /// A stored series whose samples are given with their times in seconds.
 fn stored(
@@ -134,9 +108,19 @@ fn times() -> impl Strategy<Value = Steps> {
 }
 
 /// The result with its annotations, or the error. The text has all digits of each float.
-async fn outcome(source: &dyn SeriesSource, query: &str, steps: Steps) -> String {
-    let tenant = Tenant::default();
-    let answer = Engine::default().range(source, &tenant, query, steps, &Params::default()).await;
+async fn outcome(source: &SpanSeries, query: &str, steps: Steps) -> String {
+    outcome_without(&[], source, query, steps).await
+}
+
+async fn outcome_without(
+    disabled: &[Optimization],
+    source: &SpanSeries,
+    query: &str,
+    steps: Steps,
+) -> String {
+    let disabled_optimizations = disabled.to_vec();
+    let engine = Engine::new(crate::Options { disabled_optimizations, ..Default::default() });
+    let answer = engine.range(source, &Tenant::default(), query, steps, &Params::default()).await;
     match answer {
         Ok(answer) => format!("{:?}", (answer.value, answer.warnings, answer.infos)),
         Err(error) => error.to_string(),
@@ -145,7 +129,6 @@ async fn outcome(source: &dyn SeriesSource, query: &str, steps: Steps) -> String
 
 async fn check_every_way(content: DeltaSet, queries: &[(String, Steps)]) -> Result<(), String> {
     let world = World::with(content, HOUR_S).await;
-    let engine_alone = WithoutPushdown(world.source());
     let with_tasks =
         |parallel_tasks| world.source_with(Options { parallel_tasks, ..Options::default() });
     // With this limit, a page has one series or a few.
@@ -157,7 +140,8 @@ async fn check_every_way(content: DeltaSet, queries: &[(String, Steps)]) -> Resu
     ];
     for stage in ["in the head", "in the tables"] {
         for (query, steps) in queries {
-            let expected = outcome(&engine_alone, query, *steps).await;
+            let expected =
+                outcome_without(&Optimization::ALL, &world.source(), query, *steps).await;
             for (way, source) in &ways {
                 let found = outcome(source, query, *steps).await;
                 if found != expected {
@@ -198,7 +182,7 @@ async fn limit_applies_to_the_result_and_not_to_all_samples_that_were_read() {
     let source = world.source_with(Options { max_points: 5000, ..Options::default() });
     let at = steps(120, HOUR_S, 60);
     let query = "sum by (job) (rate(work_total[1m]))";
-    let refusal = outcome(&WithoutPushdown(source.clone()), query, at).await;
+    let refusal = outcome_without(&[Optimization::PushFunction], &source, query, at).await;
     assert!(refusal.contains("reads too much"), "{refusal}");
     for source in [HalfElsewhere::of(&source), source] {
         assert_close(&values(&source, query, at).await, &[50.0; 3 * 59]);

@@ -9,7 +9,7 @@ use tributary_store::{MatchOp, Matcher};
 use super::samples::{read_aggregates, write_aggregates};
 use crate::eval::AggregateRow;
 use crate::plan::RangeFunction;
-use crate::source::{AggregateOp, Aggregation, Grouping, SamplesRequest};
+use crate::source::{AggregateOp, Aggregation, Grouping, ScanRequest};
 use crate::span_series::Options;
 use crate::span_series::reading::Reading;
 use crate::span_series::samples::{Outputs, PartialAggregates, ShardsRequest};
@@ -70,7 +70,7 @@ async fn merge(op: AggregateOp, response: proto::SamplesResponse) -> Option<()> 
 
 /// A request with two steps.
 fn request(op: AggregateOp) -> ShardsRequest {
-    let samples = SamplesRequest {
+    let samples = ScanRequest {
         tenant: Tenant::default(),
         matchers: Vec::from_iter(Matcher::new("job", MatchOp::Equal, "node")),
         steps: Steps { start: 60_000, end: 70_000, step: 10_000 },
@@ -78,6 +78,7 @@ fn request(op: AggregateOp) -> ShardsRequest {
         range_ms: 60_000,
         function: Some(RangeFunction::Rate),
         aggregation: Some(Aggregation { op, grouping: Grouping::By(vec!["job".into()]) }),
+        options: Default::default(),
     };
     let reading = Reading {
         naming: Naming::default(),

@@ -13,7 +13,7 @@ use super::*;
 use crate::memory::MemoryCheck;
 use crate::plan::RangeFunction;
 use crate::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SamplesRequest, Series,
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, ScanRequest, Series,
     SeriesExemplars,
 };
 use crate::span_series::samples::{PartialAggregates, ShardsRequest};
@@ -189,8 +189,16 @@ fn samples_request(function: Option<RangeFunction>) -> ShardsRequest {
     let AggregateRequest { tenant, matchers, steps, offset, .. } = aggregate;
     let grouping = Grouping::Without(vec!["x".into()]);
     let aggregation = Some(Aggregation { op: AggregateOp::Avg, grouping });
-    let samples =
-        SamplesRequest { tenant, matchers, steps, offset, range_ms: 30, function, aggregation };
+    let samples = ScanRequest {
+        options: Default::default(),
+        tenant,
+        matchers,
+        steps,
+        offset,
+        range_ms: 30,
+        function,
+        aggregation,
+    };
     ShardsRequest { samples, reading }
 }
 

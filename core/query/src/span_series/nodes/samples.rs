@@ -9,7 +9,7 @@ use super::answers::{AnswerError, WRONG_KIND, check, read_label_sets, write_labe
 use super::requests::{check_range, read_aggregation, read_steps, write_aggregation};
 use crate::memory::MemoryCheck;
 use crate::plan::RangeFunction;
-use crate::source::{SamplesRequest, Selection, SourceError};
+use crate::source::{ScanRequest, Selection, SourceError};
 use crate::span_series::SpanSeries;
 use crate::span_series::reading::ReadRequest;
 use crate::span_series::samples::{PartialAggregates, ShardsRequest};
@@ -30,7 +30,7 @@ impl SpanSeries {
 
 impl From<ShardsRequest> for proto::SamplesRequest {
     fn from(ShardsRequest { samples, reading }: ShardsRequest) -> Self {
-        let SamplesRequest { tenant, matchers, steps, .. } = samples;
+        let ScanRequest { tenant, matchers, steps, .. } = samples;
         let selection = Selection { tenant, matchers, start: steps.start, end: steps.end };
         proto::SamplesRequest {
             read: Some(ReadRequest { selection, reading }.into()),
@@ -50,7 +50,7 @@ impl TryFrom<proto::SamplesRequest> for ShardsRequest {
         check_range(request.range_ms, request.offset_ms)?;
         let ReadRequest { selection, reading } =
             request.read.ok_or(Bad("selection"))?.try_into()?;
-        let samples = SamplesRequest {
+        let samples = ScanRequest {
             steps: read_steps(&selection, request.step_ms)?,
             tenant: selection.tenant,
             matchers: selection.matchers,
@@ -58,6 +58,7 @@ impl TryFrom<proto::SamplesRequest> for ShardsRequest {
             range_ms: request.range_ms,
             function: request.function.as_deref().map(read_function).transpose()?,
             aggregation: request.aggregation.map(read_aggregation).transpose()?,
+            options: Default::default(),
         };
         Ok(ShardsRequest { samples, reading })
     }

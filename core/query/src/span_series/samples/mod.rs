@@ -36,12 +36,12 @@ use super::reading::Reading;
 use super::requested_series::RequestedSeries;
 use super::{Options, SpanSeries};
 use crate::report::TARGET;
-use crate::source::{AggregatedSeries, SamplesRequest, SourceError};
+use crate::source::{AggregatedSeries, ScanRequest, SourceError};
 
 /// What the shards of a core are asked to compute.
 #[derive(Clone, Debug)]
 pub(super) struct ShardsRequest {
-    pub(super) samples: SamplesRequest,
+    pub(super) samples: ScanRequest,
     /// It says which deltas the selector would match.
     pub(super) reading: Reading,
 }
@@ -66,7 +66,7 @@ impl SpanSeries {
 
     pub(super) async fn read_sample_aggregates(
         &self,
-        request: &SamplesRequest,
+        request: &ScanRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
         let shards = self.open_shards(&request.selection()).await?;
         let reading = self.reading(&shards, &request.tenant, None);

@@ -9,7 +9,7 @@ use tributary_model::{Labels, METRIC_NAME};
 use super::PartialAggregates;
 use crate::eval::{AggregateRow, Frame};
 use crate::memory::POINT_BYTES;
-use crate::source::{AggregateOp, AggregatedSeries, SamplesRequest, SourceError};
+use crate::source::{AggregateOp, AggregatedSeries, ScanRequest, SourceError};
 use crate::span_series::Options;
 
 pub(in crate::span_series) struct Outputs {
@@ -26,7 +26,7 @@ pub(in crate::span_series) struct Outputs {
 }
 
 impl Outputs {
-    pub(in crate::span_series) fn new(request: &SamplesRequest, options: &Options) -> Self {
+    pub(in crate::span_series) fn new(request: &ScanRequest, options: &Options) -> Self {
         Outputs {
             // Without an aggregation an output has one series, which is also its maximum.
             op: request.aggregation.as_ref().map_or(AggregateOp::Max, |by| by.op),

@@ -6,14 +6,13 @@ use tokio::task::yield_now;
 use tributary_model::{Labels, Point};
 
 use crate::error::Error;
-use crate::eval::{Evaluation, Frame, Meter, Outcome, Progress, Samples, Selected};
+use crate::eval::{Evaluation, Frame, Instruction, Meter, Progress, Samples, SelectorRanges};
 use crate::native_column::NativeColumn;
-use crate::plan::Plan;
-use crate::source::{AggregateOp, SamplesRequest, SourceError, TimeMs};
+use crate::source::{AggregateOp, ScanRequest, SourceError, TimeMs};
 use crate::span_series::Options;
 
 /// Whether the floats among these samples suffice. A count of series does not look at their values.
-pub(super) fn can_evaluate(request: &SamplesRequest, page: &[Vec<Point>]) -> bool {
+pub(super) fn can_evaluate(request: &ScanRequest, page: &[Vec<Point>]) -> bool {
     let is_count = request.aggregation.as_ref().is_some_and(|by| by.op == AggregateOp::Count);
     (is_count && request.function.is_none())
         || !page.iter().flatten().any(|(_, value)| value.is_histogram())
@@ -21,21 +20,19 @@ pub(super) fn can_evaluate(request: &SamplesRequest, page: &[Vec<Point>]) -> boo
 
 /// Returns a row for each series, in their order and without labels.
 pub(super) async fn evaluate(
-    request: &SamplesRequest,
+    request: &ScanRequest,
     page: Vec<Vec<Point>>,
     options: &Options,
 ) -> Result<Frame, SourceError> {
-    let plan = Plan::for_function(request.function, request.range_ms, request.offset);
-    let data = vec![Selected::Samples(columns(page))];
+    let ScanRequest { steps, offset, range_ms, function, .. } = *request;
+    let ranges = SelectorRanges { steps, offset, at: None, length: range_ms };
+    let program = vec![Instruction::Function { series: columns(page), ranges, function }];
     let meter = Meter::new(options.max_points, options.memory.clone());
-    let mut evaluation = Evaluation::new(plan, data, request.steps, request.range_ms, meter);
+    let mut evaluation = Evaluation::new(program, steps, meter.clone());
     while evaluation.advance().map_err(source_error)? != Progress::Done {
         yield_now().await;
     }
-    match evaluation.finish().map_err(source_error)? {
-        (Outcome::Vector(frame), _) => Ok(frame),
-        _ => Err(SourceError::Store("a function of samples returned no vector".into())),
-    }
+    evaluation.finish().and_then(|(result, _)| result.into_frame(&meter)).map_err(source_error)
 }
 
 /// Neighbours with equal timestamps share them, so that their ranges are found once.

@@ -11,9 +11,9 @@ use super::reader::SumsReader;
 use super::request::{Content, Target};
 use super::table::Table;
 use super::top_k::TopKCandidates;
-use crate::eval::KeyOf;
 use crate::fine::Statistic;
-use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, SourceError, TopK};
+use crate::scan::TopK;
+use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, SourceError};
 use crate::span_series::requested_series::RequestedSeries;
 
 /// The series of one output: one, or the buckets of a classic histogram.
@@ -44,7 +44,7 @@ impl SumsReader<'_> {
                 let (columns, labels): (_, Vec<_>) =
                     buckets.map(|one| (one.bucket, one.le)).unzip();
                 let by = request.aggregation.as_ref();
-                let keeps_bounds = by.is_none_or(|by| KeyOf::from(&by.grouping).keeps("le"));
+                let keeps_bounds = by.is_none_or(|by| by.grouping.keeps("le"));
                 wanted = Wanted { columns, are_combined: !keeps_bounds };
                 bounds = keeps_bounds.then_some(labels);
             }

@@ -43,9 +43,10 @@ pub(super) use self::reason::NeedsLabelSets;
 pub(super) use self::request::{Content, Origin, SumsRequest, Target};
 use super::SpanSeries;
 use super::requested_series::RequestedSeries;
-use crate::fine::{FineHistograms, Pack, Statistic};
+use crate::fine::{FineHistograms, Pack, StepSums};
+use crate::scan::{Output, ScanResult, Stage, TopK};
 use crate::source::{
-    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SourceError, TopK,
+    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SourceError,
 };
 
 /// Some of the series that a selector matches, which one request adds up. Most selectors have only
@@ -77,7 +78,7 @@ impl SpanSeries {
             Some(answer) => answer,
             None => {
                 let request = AggregateRequest { aggregation: None, ..request.clone() };
-                let mut all = AggregatedSeries { needs_aggregation: true, ..Default::default() };
+                let mut all = AggregatedSeries { stage: Stage::Series, ..Default::default() };
                 for part in &parts {
                     all.append(reader.read(&request, part).await?, request.steps.count());
                     self.options.check_points(all.values.len())?;
@@ -110,11 +111,13 @@ impl SpanSeries {
         Ok(FineHistograms { series, bounds_ns, has_exact_bounds, warnings, infos })
     }
 
-    pub(super) async fn read_statistic(
+    /// Returns the fine histograms, or their statistic if that is the output. `None` if the request
+    /// selects any other deltas than one latency of spans.
+    pub(super) async fn read_fine_buckets(
         &self,
         request: &AggregateRequest,
-        statistic: Statistic,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        output: Output,
+    ) -> Result<Option<ScanResult>, SourceError> {
         let Some(of_buckets) = whole_histogram_request(request, &self.options.naming) else {
             return Ok(None);
         };
@@ -126,9 +129,15 @@ impl SpanSeries {
                 return Ok(None);
             }
         }
-        let answer = reader.statistic(of_buckets, statistic).await?;
-        let (warnings, infos) = reader.into_notes();
-        Ok(Some(AggregatedSeries { warnings, infos, ..answer }))
+        let mut result = ScanResult::default();
+        if let Output::Statistic(statistic) = output {
+            result.statistics.push(reader.statistic(of_buckets, statistic).await?);
+        } else {
+            result.histograms =
+                reader.histograms(of_buckets, Target::Named, StepSums::packed).await?;
+        }
+        (result.samples.warnings, result.samples.infos) = reader.into_notes();
+        Ok(Some(result))
     }
 
     /// Whether the values of the selected counters can be computed here. Those of histograms need
@@ -177,7 +186,8 @@ impl SumsReader<'_> {
             if found.labels.is_empty() {
                 answer.warnings.extend(found.warnings);
             } else if answer.labels.is_empty() {
-                answer = AggregatedSeries { needs_aggregation: !can_aggregate, ..found };
+                let stage = if can_aggregate { Stage::Final } else { Stage::Series };
+                answer = AggregatedSeries { stage, ..found };
             } else {
                 return Ok(None);
             }

@@ -77,7 +77,7 @@ impl NeedsLabelSets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::span_series::beside_stored;
+    use crate::span_series::scan;
 
     #[test]
     fn guide_quotes_each_reason() {
@@ -89,7 +89,7 @@ mod tests {
             NeedsLabelSets::Samples,
             NeedsLabelSets::Deletes("`cart`".into()),
         ];
-        let texts = reasons.iter().map(ToString::to_string).chain([beside_stored::REASON.into()]);
+        let texts = reasons.iter().map(ToString::to_string).chain([scan::REASON.into()]);
         for text in texts {
             assert!(guide.contains(&format!("| {text} |")), "{text}");
         }

@@ -12,7 +12,7 @@ use tributary_model::Labels;
 use super::floats::Rows;
 use crate::eval::order;
 use crate::plan::KeptFirst;
-use crate::source::TopK;
+use crate::scan::TopK;
 
 pub(super) struct TopKCandidates {
     top_k: TopK,
