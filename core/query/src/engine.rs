@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, try_join_all};
 use promql_parser::parser::Expr;
 use promql_parser::parser::value::ValueType;
 use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout_at};
 use tracing::debug_span;
 use tributary_model::{Labels, Tenant};
 use tributary_runtime::{Permit, Share};
@@ -23,6 +24,7 @@ use crate::eval::{
     is_stale, order, prepare, wrong_operands,
 };
 use crate::fetcher::Fetcher;
+use crate::holds::Holds;
 use crate::memory::MemoryCheck;
 use crate::options::Options;
 use crate::parse::parse;
@@ -80,7 +82,7 @@ impl Engine {
             let parsing = debug_span!(target: TARGET, "parse");
             let plan = self.plan_of(&parse(query)?, steps)?;
             drop(parsing);
-            let work = Work::new(&self.options, source, tenant, params);
+            let work = Work::new(&self.options, source, tenant, params, &plan, steps).await?;
             let (value, notes) = match &plan.root {
                 Root::Text(text) => (Value::String(time, text.clone()), Annotations::default()),
                 Root::Samples => {
@@ -124,7 +126,7 @@ impl Engine {
             }
             let plan = self.plan_of(&expr, steps)?;
             drop(parsing);
-            let work = Work::new(&self.options, source, tenant, params);
+            let work = Work::new(&self.options, source, tenant, params, &plan, steps).await?;
             let (result, mut notes) = work.in_time(work.run(&plan, steps)).await?;
             let _sorting = debug_span!(target: TARGET, "sort");
             if plan.sorts {
@@ -182,25 +184,47 @@ struct Work<'a> {
     tenant: &'a Tenant,
     params: &'a Params,
     meter: Meter,
+    holds: Holds,
+    deadline: Instant,
     /// Set once the query is large.
     slot: Mutex<Option<Permit<Tenant>>>,
 }
 
 /// The memory that a step of a subquery takes, beside that of its values, as a number of samples.
 const SAMPLES_OF_STEP: usize = 3;
+/// A longer timeout could overflow.
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 /// A query is large if it computes more values (series × steps) than this, which takes some
 /// milliseconds.
 const LARGE_CELLS: usize = 1 << 21;
 
 impl<'a> Work<'a> {
-    fn new(
+    async fn new(
         options: &'a Options,
         source: &'a dyn SeriesSource,
         tenant: &'a Tenant,
         params: &'a Params,
-    ) -> Self {
+        plan: &Plan,
+        steps: Steps,
+    ) -> Result<Self, Error> {
         let meter = Meter::new(options.max_samples, options.memory.clone());
-        Work { options, source, tenant, params, meter, slot: Mutex::default() }
+        let deadline = Instant::now() + options.timeout.min(MAX_TIMEOUT);
+        let holds = Holds::default();
+        let mut work = Work {
+            options,
+            source,
+            tenant,
+            params,
+            meter,
+            holds,
+            deadline,
+            slot: Mutex::default(),
+        };
+        if !params.latency_offset_zero {
+            let holds = async { Ok(Holds::find(plan, source, tenant, steps.last()).await?) };
+            work.holds = work.in_time(holds).await?;
+        }
+        Ok(work)
     }
 
     fn answer(&self, value: Value, notes: Annotations) -> QueryResult {
@@ -210,7 +234,7 @@ impl<'a> Work<'a> {
 
     /// The timeout takes effect when the work yields.
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        tokio::time::timeout(self.options.timeout, work).await.unwrap_or(Err(Error::Timeout))
+        timeout_at(self.deadline, work).await.unwrap_or(Err(Error::Timeout))
     }
 
     /// Evaluates a query or a subquery.
@@ -275,6 +299,7 @@ impl<'a> Work<'a> {
                 source: self.source,
                 tenant: self.tenant,
                 meter: &self.meter,
+                holds: &self.holds,
                 scan,
                 steps,
                 lookback,
@@ -284,14 +309,15 @@ impl<'a> Work<'a> {
             return Ok((fetcher.fetch().await?, fetcher.notes));
         };
         let step = subquery.step.unwrap_or(millis(self.options.subquery_step));
-        let substeps = scan.substeps(steps, step);
+        let substeps = scan.substeps(steps, step, self.holds.held_at(scan));
         self.meter.take(substeps.count().saturating_mul(SAMPLES_OF_STEP))?;
         let (result, mut notes) = self.run(&subquery.plan, substeps).await?;
         let frame = result.into_frame(&self.meter)?;
         self.meter.take(frame.columns.natives().repeated_points())?;
-        let series = series(&frame, substeps, &self.options.memory)?;
+        let complete_to = self.holds.deltas_held_at(scan);
+        let series = series(&frame, substeps, complete_to, &self.options.memory)?;
         self.meter.take(series.iter().map(Series::size).sum())?;
-        let series = prepare(series, true, &mut notes)?.into();
+        let series = prepare(series, false, &mut notes)?.into();
         let ranges = SelectorRanges::of(scan, steps, lookback);
         Ok((vec![Instruction::Function { series, ranges, function: scan.function }], notes))
     }
@@ -353,7 +379,12 @@ fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>)
 }
 
 /// The values of a subquery as samples.
-fn series(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<Series>, Error> {
+fn series(
+    frame: &Frame,
+    steps: Steps,
+    complete_to: Option<TimeMs>,
+    memory: &MemoryCheck,
+) -> Result<Vec<Series>, Error> {
     let all_times: Arc<[TimeMs]> = steps.iter().collect();
     let row = |(row, labels): (usize, &Labels)| {
         let (values, present) = frame.columns.row(row);
@@ -366,7 +397,7 @@ fn series(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<Serie
         }
         let steps = (0..present.len()).filter(|step| present[*step]);
         let natives = frame.columns.natives().select(steps.map(|step| row * present.len() + step));
-        Series { labels: labels.clone(), times, values, natives, complete_to: None }
+        Series { labels: labels.clone(), times, values, natives, complete_to }
     };
     let all = frame.labels.iter().enumerate().map(row);
     let mut series = Vec::new();

@@ -14,6 +14,7 @@ use crate::annotations::Annotations;
 use crate::error::Error;
 use crate::eval::{Frame, Instruction, KeyOf, Meter, Operand, SelectorRanges, prepare};
 use crate::fine::{HistogramSeries, Statistic};
+use crate::holds::Holds;
 use crate::plan::{Matching, Op, RangeFunction, Scan, SetOp};
 use crate::report::TARGET;
 use crate::scan::{Output, ScanRequest, ScanResult, Stage};
@@ -24,6 +25,7 @@ pub(crate) struct Fetcher<'a> {
     pub(crate) source: &'a dyn SeriesSource,
     pub(crate) tenant: &'a Tenant,
     pub(crate) meter: &'a Meter,
+    pub(crate) holds: &'a Holds,
     pub(crate) scan: &'a Scan,
     pub(crate) steps: Steps,
     pub(crate) lookback: TimeMs,
@@ -37,8 +39,12 @@ impl Fetcher<'_> {
         let scan = self.scan;
         let mut request = scan.request(self.tenant, self.steps, self.lookback);
         request.options.only_complete = self.only_complete;
+        request.options.held_at = self.holds.held_at(scan);
         let span = debug_span!(target: TARGET, "select", selector = %scan, scan = scan.number);
         let result = self.source.scan(&request).instrument(span.clone()).await?;
+        if result.has_deltas() {
+            self.holds.note_deltas(scan);
+        }
         match scan.statistic {
             Some(statistic) => self.statistic(request, result, statistic).instrument(span).await,
             None => self.finish(&request, result),
@@ -122,6 +128,9 @@ impl Fetcher<'_> {
         }
         self.meter.take_read(samples.series.iter().map(Series::size).sum())?;
         let mut samples = prepare(samples.series, !self.only_complete, &mut self.notes)?;
+        for complete_to in samples.iter_mut().filter_map(|series| series.complete_to.as_mut()) {
+            *complete_to = request.options.held_at.unwrap_or(TimeMs::MAX).min(*complete_to);
+        }
         let is_aggregated =
             |part: &AggregatedSeries| request.aggregation.is_some() && part.stage != Stage::Series;
         let (partial, of_series): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_aggregated);

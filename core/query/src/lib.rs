@@ -29,6 +29,7 @@ mod error;
 mod eval;
 mod fetcher;
 mod fine;
+mod holds;
 pub mod json;
 mod lineage;
 mod memory;

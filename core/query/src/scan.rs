@@ -40,6 +40,8 @@ pub(crate) struct ScanOptions {
     pub(crate) output: Output,
     /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
     pub(crate) only_complete: bool,
+    /// Deltas count as complete only up to this time, so that all scans of a query move back alike.
+    pub(crate) held_at: Option<TimeMs>,
 }
 
 /// What is needed of the outputs of deltas.
@@ -84,6 +86,8 @@ pub struct ScanResult {
     pub(crate) histograms: Vec<HistogramSeries>,
     /// The parts of [`Output::Statistic`], no two of which have a row with the same labels.
     pub(crate) statistics: Vec<AggregatedSeries>,
+    /// Whether any of the rows are computed from deltas.
+    pub(crate) has_rows_of_deltas: bool,
 }
 
 impl ScanRequest {
@@ -154,6 +158,14 @@ impl ScanResult {
         self.rows.extend(other.rows);
         self.histograms.extend(other.histograms);
         self.statistics.extend(other.statistics);
+        self.has_rows_of_deltas |= other.has_rows_of_deltas;
+    }
+
+    pub(crate) fn has_deltas(&self) -> bool {
+        self.has_rows_of_deltas
+            || !self.histograms.is_empty()
+            || self.statistics.iter().any(|rows| !rows.labels.is_empty())
+            || self.samples.series.iter().any(|series| series.complete_to.is_some())
     }
 
     /// The labels of all series, rows and histograms.

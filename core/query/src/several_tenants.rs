@@ -11,7 +11,7 @@ use tributary_store::{Listing, ListingSubject, Matcher};
 
 use crate::source::{
     Aggregation, ExemplarSet, Grouping, LabelsRequest, ListedLabels, ScanRequest, ScanResult,
-    Selection, SeriesSet, SeriesSource, SourceError,
+    Selection, SeriesSet, SeriesSource, SourceError, TimeMs,
 };
 
 const TENANT: &str = "__tenant_id__";
@@ -52,6 +52,14 @@ impl SeriesSource for SeveralTenants {
             all.add(found, &own);
         }
         Ok(all)
+    }
+
+    async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
+        let mut times = Vec::new();
+        for own in self.selections(selection) {
+            times.extend(self.source.complete_to(&own).await?);
+        }
+        Ok(times.into_iter().min())
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {

@@ -316,6 +316,11 @@ pub trait SeriesSource: Send + Sync {
         Ok(self.select(&request.selection()).await?.into())
     }
 
+    /// The time up to which the selected deltas are complete, if the source has deltas.
+    async fn complete_to(&self, _selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
+        Ok(None)
+    }
+
     /// Lists the series that have a sample in the selection's time range. A source may also list
     /// those that have one on the same days (UTC).
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {

@@ -68,6 +68,18 @@ impl Plan {
         alike.flat_map(|scans| scans.chunks(most)).collect()
     }
 
+    /// The scans of selectors, with those in subqueries.
+    pub(crate) fn leaves(&self) -> Vec<&Scan> {
+        let mut leaves = Vec::new();
+        for scan in &self.scans {
+            match &scan.subquery {
+                Some(subquery) => leaves.extend(subquery.plan.leaves()),
+                None => leaves.push(scan),
+            }
+        }
+        leaves
+    }
+
     /// For each operation, the positions of those that compute its operands, from left to right.
     fn operands(&self) -> Vec<Vec<usize>> {
         let mut stack = Vec::new();
@@ -82,17 +94,8 @@ impl Plan {
 
 /// The matchers of each selector in a query and its subqueries.
 pub fn selectors(query: &str) -> Result<Vec<Vec<Matcher>>, Error> {
-    let mut found = Vec::new();
-    let mut plans = vec![compile(&parse(query)?, Steps::instant(0))?];
-    while let Some(plan) = plans.pop() {
-        for scan in plan.scans {
-            match scan.subquery {
-                Some(subquery) => plans.push(*subquery.plan),
-                None => found.push(scan.matchers),
-            }
-        }
-    }
-    Ok(found)
+    let plan = compile(&parse(query)?, Steps::instant(0))?;
+    Ok(plan.leaves().iter().map(|scan| scan.matchers.clone()).collect())
 }
 
 #[cfg(test)]

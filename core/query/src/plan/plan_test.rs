@@ -78,7 +78,8 @@ fn rules_move_operations_into_scans() {
             60
         # a[5m]
         scan a[5m], as samples  [1]
-    "##]].assert_eq(&plans(Options::default(), &QUERIES));
+    "##]]
+    .assert_eq(&plans(Options::default(), &QUERIES));
 }
 
 #[test]
@@ -104,7 +105,8 @@ fn without_optimizations_a_scan_has_only_what_defines_the_result() {
             time
         # histogram_quantile(99 / 100, sum by (le) (rate(x[5m] @ 60)))
         scan histogram_quantile(0.99, sum by (le) (rate(x[5m] @ 60))), as histograms  [1]
-    "##]].assert_eq(&plans(options, &QUERIES[..3]));
+    "##]]
+    .assert_eq(&plans(options, &QUERIES[..3]));
 }
 
 #[test]
@@ -127,5 +129,6 @@ fn unsupported_features_are_rejected_by_name() {
         "or" between label matchers is not supported yet
         # rate(a[0])
         parse error: duration must be greater than 0
-    "##]].assert_eq(&plans(Options::default(), &queries));
+    "##]]
+    .assert_eq(&plans(Options::default(), &queries));
 }

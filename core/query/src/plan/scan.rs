@@ -4,6 +4,7 @@ use tributary_model::Tenant;
 use tributary_store::Matcher;
 
 use super::{Plan, RangeFunction};
+use crate::eval::Samples;
 use crate::fine::Statistic;
 use crate::scan::{ScanOptions, ScanRequest};
 use crate::source::{Aggregation, TimeMs};
@@ -45,10 +46,11 @@ impl Scan {
         self.at.map_or(steps, Steps::instant)
     }
 
-    /// The times at which the subquery is evaluated: multiples of its step.
-    pub(crate) fn substeps(&self, steps: Steps, step: TimeMs) -> Steps {
+    /// The times at which the subquery is evaluated: multiples of its step. Its ranges may be moved
+    /// back to `held_at`.
+    pub(crate) fn substeps(&self, steps: Steps, step: TimeMs, held_at: Option<TimeMs>) -> Steps {
         let steps = self.steps(steps);
-        let after = steps.start - self.offset - self.range_ms.unwrap_or(0);
+        let after = Samples::as_of(held_at, steps.start - self.offset) - self.range_ms.unwrap_or(0);
         let aligned = after / step * step;
         let start = if aligned <= after { aligned + step } else { aligned };
         Steps { start, end: (steps.last() - self.offset).max(start), step }

@@ -84,7 +84,7 @@ use crate::report::{TARGET, current_counters};
 use crate::scan::Output;
 use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, ScanRequest,
-    ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError, SpanSource,
+    ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError, SpanSource, TimeMs,
 };
 
 #[derive(Clone)]
@@ -172,6 +172,8 @@ pub struct SpanSeries {
     heavy: Arc<HeavyAggregations>,
     /// Whether each shard is read by its leader, even if this node could read it.
     is_shared: bool,
+    /// See `ScanOptions::held_at`.
+    held_at: Option<TimeMs>,
 }
 
 /// The series of some shards.
@@ -184,7 +186,15 @@ struct PartOfSeries {
 
 impl SpanSeries {
     pub fn new(store: StoreHandle, options: Options, clock: Arc<dyn Clock>) -> Self {
-        SpanSeries { store, options, clock, others: None, heavy: Arc::default(), is_shared: false }
+        SpanSeries {
+            store,
+            options,
+            clock,
+            others: None,
+            heavy: Arc::default(),
+            is_shared: false,
+            held_at: None,
+        }
     }
 
     /// The check by which this source's reads end if their query has too much memory.
@@ -308,7 +318,13 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
-        self.read_scan(request).await
+        SpanSeries { held_at: request.options.held_at, ..self.clone() }.read_scan(request).await
+    }
+
+    async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
+        let shards = with_retries(|| Box::pin(self.open_shards(selection))).await?;
+        // Without a watermark, nothing is known to be complete.
+        Ok(Some(shards.complete_to.unwrap_or(TimeMs::MIN)))
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {

@@ -17,6 +17,8 @@ pub(super) struct Reading {
     pub(super) idle_ms: TimeMs,
     /// The time up to which all shards are complete.
     pub(super) complete_to: Option<TimeMs>,
+    /// Sums are computed as if they were complete only up to this time.
+    pub(super) held_at: Option<TimeMs>,
     /// The tenant's present bounds, which are the `le` values of all its groups at all times.
     pub(super) bounds_ns: Arc<[u64]>,
     /// Whether a request for series leaves out those that are made from deltas.
@@ -38,6 +40,7 @@ impl Reading {
             naming,
             idle_ms: 0,
             complete_to: None,
+            held_at: None,
             bounds_ns: Arc::default(),
             only_stored: true,
         }

@@ -59,7 +59,8 @@ impl SpanSeries {
         } else {
             with_retries(|| Box::pin(self.read_beside_stored(of_deltas, &stored.series))).await?
         };
-        Ok(ScanResult { rows: vec![rows], ..stored.into() })
+        let has_rows_of_deltas = !rows.labels.is_empty();
+        Ok(ScanResult { rows: vec![rows], has_rows_of_deltas, ..stored.into() })
     }
 
     /// The final rows, if the selector matches only stored samples and the shards can compute them.

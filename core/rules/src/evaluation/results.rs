@@ -104,6 +104,11 @@ impl SeriesSource for WithResults<'_> {
         all.samples = self.added_to(all.samples, &request.selection())?;
         Ok(all)
     }
+
+    async fn complete_to(&self, selection: &Selection) -> Result<Option<i64>, SourceError> {
+        let Some(stored) = self.stored else { return Ok(None) };
+        stored.complete_to(selection).await
+    }
 }
 
 impl WithResults<'_> {

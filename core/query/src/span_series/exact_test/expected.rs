@@ -61,7 +61,7 @@ fn points(
             _ => question.by.contains(&label),
         });
         for step_ms in steps.iter() {
-            let end_ms = question.end_ms(steps, step_ms);
+            let end_ms = question.end_ms(steps, step_ms, outcome.timeline.complete_to_ms);
             let range_ms = question.times.range_s * 1000;
             if let Some(spans) = counter.range(&outcome.timeline, end_ms, range_ms) {
                 members.entry((labels.clone(), step_ms)).or_default().push(spans);

@@ -185,8 +185,9 @@ impl Question {
     }
 
     /// The time at which the range of a step ends.
-    pub(super) fn end_ms(&self, steps: Steps, step_ms: i64) -> i64 {
+    pub(super) fn end_ms(&self, steps: Steps, step_ms: i64, complete_to_ms: i64) -> i64 {
         let time_ms = if self.times.is_fixed { steps.start } else { step_ms };
+        let time_ms = if self.times.offset_s > 0 { time_ms.min(complete_to_ms) } else { time_ms };
         time_ms - self.times.offset_s * 1000
     }
 

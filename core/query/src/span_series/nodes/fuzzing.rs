@@ -84,6 +84,7 @@ fn request(op: AggregateOp) -> ShardsRequest {
         naming: Naming::default(),
         idle_ms: 60_000,
         complete_to: None,
+        held_at: None,
         bounds_ns: [5].into(),
         only_stored: false,
     };

@@ -46,6 +46,7 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
         only_complete: true,
     };
     let reading = Reading {
+        held_at: Some(-3),
         naming: Naming::default(),
         idle_ms: 60,
         complete_to: Some(0),

@@ -256,7 +256,14 @@ impl SpanSeries {
     pub(super) fn reading_without_bounds(&self, complete_to: Option<TimeMs>) -> Reading {
         let naming = self.options.naming.clone();
         let idle_ms = self.idle_ms();
-        Reading { naming, idle_ms, complete_to, bounds_ns: Default::default(), only_stored: false }
+        Reading {
+            naming,
+            idle_ms,
+            complete_to,
+            held_at: self.held_at,
+            bounds_ns: Default::default(),
+            only_stored: false,
+        }
     }
 
     fn idle_ms(&self) -> TimeMs {

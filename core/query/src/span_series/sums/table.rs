@@ -116,7 +116,8 @@ impl Table {
         let at = known.unwrap_or_else(|| {
             let SumsRequest { aggregate, reading, cutoffs, .. } = &*self.request;
             let boundaries = Boundaries { window_ms, cutoffs: *cutoffs };
-            self.ranges.push(Arc::new(StepRanges::of(aggregate, reading.complete_to, boundaries)));
+            let complete_to = reading.complete_to.min(Some(reading.held_at.unwrap_or(TimeMs::MAX)));
+            self.ranges.push(Arc::new(StepRanges::of(aggregate, complete_to, boundaries)));
             self.ranges.len() - 1
         });
         &self.ranges[at]
