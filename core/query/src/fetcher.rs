@@ -111,7 +111,7 @@ impl Fetcher<'_> {
     fn finish(
         &mut self,
         request: &ScanRequest,
-        ScanResult { mut samples, mut rows, .. }: ScanResult,
+        ScanResult { mut samples, mut rows, cutoffs, .. }: ScanResult,
     ) -> Result<Vec<Instruction>, Error> {
         self.notes.add_source(&mut samples.warnings, &mut samples.infos);
         for part in &mut rows {
@@ -141,7 +141,11 @@ impl Fetcher<'_> {
                 self.notes.hidden_series(&hidden.labels);
             }
         }
-        let ranges = SelectorRanges::of(self.scan, self.steps, self.lookback);
+        let mut ranges = SelectorRanges::of(self.scan, self.steps, self.lookback);
+        // A range selector alone shows the samples as they are.
+        if self.scan.range_ms.is_none() || request.function.is_some() {
+            ranges.cutoffs = cutoffs;
+        }
         let function = request.function;
         let mut program = vec![Instruction::Function { series: samples.into(), ranges, function }];
         if of_series.rows() > 0 {

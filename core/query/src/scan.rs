@@ -5,7 +5,7 @@
 //! engine finishes each part from the [`Stage`] at which it is.
 
 use tributary_model::{Labels, Tenant};
-use tributary_store::Matcher;
+use tributary_store::{Matcher, RetentionCutoffs};
 
 use crate::fine::{HistogramSeries, Statistic};
 use crate::plan::{KeptFirst, RangeFunction};
@@ -86,6 +86,8 @@ pub struct ScanResult {
     pub(crate) histograms: Vec<HistogramSeries>,
     /// The parts of [`Output::Statistic`], no two of which have a row with the same labels.
     pub(crate) statistics: Vec<AggregatedSeries>,
+    /// Up to when the deltas among the samples are rolled up.
+    pub(crate) cutoffs: RetentionCutoffs,
     /// Whether any of the rows are computed from deltas.
     pub(crate) has_rows_of_deltas: bool,
 }
@@ -158,6 +160,8 @@ impl ScanResult {
         self.rows.extend(other.rows);
         self.histograms.extend(other.histograms);
         self.statistics.extend(other.statistics);
+        self.cutoffs.raw_ms = self.cutoffs.raw_ms.max(other.cutoffs.raw_ms);
+        self.cutoffs.minutes_ms = self.cutoffs.minutes_ms.max(other.cutoffs.minutes_ms);
         self.has_rows_of_deltas |= other.has_rows_of_deltas;
     }
 

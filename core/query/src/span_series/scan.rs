@@ -15,14 +15,18 @@
 use std::collections::BTreeSet;
 
 use tracing::debug;
+use tributary_store::RetentionCutoffs;
 
 use super::SpanSeries;
+use super::boundaries::HOUR_MS;
 use super::nodes::with_retries;
 use super::sums::exact_name;
+use crate::eval::rollup_before;
 use crate::report::TARGET;
 use crate::scan::{Output, ScanRequest, ScanResult, Stage};
 use crate::source::{
-    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, Series, SourceError,
+    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, Selection, Series,
+    SourceError,
 };
 
 const JOB: &str = "job";
@@ -40,8 +44,7 @@ impl SpanSeries {
         let is_computed =
             |of: &AggregateRequest| !of.function.is_latest() || self.adds_up_counters(&of.matchers);
         let Some(of_deltas) = &request.of_deltas().filter(is_computed) else {
-            let series = with_retries(|| Box::pin(self.read_with_delta_histograms(&selection)));
-            return Ok(series.await?.into());
+            return with_retries(|| Box::pin(self.read_samples(selection.clone()))).await;
         };
         let stored = with_retries(|| Box::pin(self.read_stored(&selection))).await?;
         let output = request.options.output;
@@ -61,6 +64,17 @@ impl SpanSeries {
         };
         let has_rows_of_deltas = !rows.labels.is_empty();
         Ok(ScanResult { rows: vec![rows], has_rows_of_deltas, ..stored.into() })
+    }
+
+    /// Reads all series. Where deltas are rolled up, that includes the sample before the range.
+    async fn read_samples(&self, mut selection: Selection) -> Result<ScanResult, SourceError> {
+        let mut cutoffs = RetentionCutoffs::default();
+        if selection.start < self.clock.now_ms() - HOUR_MS {
+            cutoffs = self.open_shards(&selection).await?.cutoffs(&selection);
+            selection.start =
+                rollup_before(cutoffs, selection.start).map_or(selection.start, |end| end - 1);
+        }
+        Ok(ScanResult { cutoffs, ..self.read_with_delta_histograms(&selection).await?.into() })
     }
 
     /// The final rows, if the selector matches only stored samples and the shards can compute them.

@@ -48,7 +48,9 @@ pub(crate) fn prepare(
         is_hidden
     });
     if ignore_completeness {
-        prepared.iter_mut().for_each(|series| series.complete_to = None);
+        prepared
+            .iter_mut()
+            .for_each(|series| series.complete_to = series.complete_to.and(Some(TimeMs::MAX)));
     }
     match prepared.windows(2).find(|pair| pair[0].labels == pair[1].labels) {
         Some(pair) => {
@@ -131,7 +133,7 @@ mod tests {
         let mut notes = Annotations::default();
         let prepared = prepare(vec![one("b"), one("a")], true, &mut notes).expect("distinct");
         assert_eq!(prepared[0].labels.get("job"), Some("a"));
-        assert_eq!(prepared[0].complete_to, None);
+        assert_eq!(prepared[0].complete_to, Some(TimeMs::MAX));
         assert!(matches!(
             prepare(vec![one("a"), one("a")], false, &mut notes),
             Err(Error::Internal(_))

@@ -2,6 +2,9 @@
 
 use std::ops::Range;
 
+use tributary_model::WindowEnd;
+use tributary_store::{RetentionCutoffs, Tier};
+
 use super::samples::Samples;
 use crate::plan::Scan;
 use crate::source::TimeMs;
@@ -28,12 +31,21 @@ pub(crate) struct SelectorRanges {
     /// If all steps read the same range: its time, instead of theirs.
     pub(crate) at: Option<TimeMs>,
     pub(crate) length: TimeMs,
+    /// Before these times, series of deltas have a sample only for each minute or hour. A range that
+    /// lies between two of them has the earlier one.
+    pub(crate) cutoffs: RetentionCutoffs,
 }
 
 impl SelectorRanges {
     pub(crate) fn of(scan: &Scan, steps: Steps, lookback: TimeMs) -> Self {
         let length = scan.range_ms.unwrap_or(lookback);
-        SelectorRanges { steps, offset: scan.offset, at: scan.at, length }
+        SelectorRanges {
+            steps,
+            offset: scan.offset,
+            at: scan.at,
+            length,
+            cutoffs: RetentionCutoffs::default(),
+        }
     }
 
     /// Returns the sample range of each evaluation time.
@@ -66,9 +78,23 @@ impl SelectorRanges {
             let start = end - ranges.length;
             until += times[until..].iter().take_while(|&&t| t <= end).count();
             from += times[from..].iter().take_while(|&&t| t <= start).count();
-            SampleRange { start, end, from, until }
+            let is_in_rollup = from == until
+                && complete_to.is_some()
+                && until > 0
+                && rollup_before(ranges.cutoffs, end) == Some(times[until - 1]);
+            SampleRange { start, end, from: from - usize::from(is_in_rollup), until }
         })
     }
+}
+
+/// The end of the last rollup up to a time, if the deltas of that time are rolled up.
+pub(crate) fn rollup_before(cutoffs: RetentionCutoffs, time: TimeMs) -> Option<TimeMs> {
+    let width_ms = match cutoffs.tier(WindowEnd(time))? {
+        Tier::Raw => return None,
+        Tier::Minutes => 60_000,
+        Tier::Hours => 3_600_000,
+    };
+    Some(time - time.rem_euclid(width_ms))
 }
 
 #[cfg(test)]
@@ -80,28 +106,26 @@ mod tests {
         ranges.over(&times, complete_to).map(|w| (w.from, w.until)).collect()
     }
 
-    const RANGES: SelectorRanges = SelectorRanges {
-        steps: Steps { start: 30_000, end: 60_000, step: 10_000 },
-        offset: 0,
-        at: None,
-        length: 20_000,
-    };
+    fn ranges(offset: TimeMs) -> SelectorRanges {
+        let steps = Steps { start: 30_000, end: 60_000, step: 10_000 };
+        SelectorRanges::of(&Scan { offset, ..Scan::default() }, steps, 20_000)
+    }
 
     #[test]
     fn ranges_exclude_their_start_and_include_their_end() {
-        assert_eq!(seen(RANGES, None), [(1, 3), (2, 4), (3, 5), (4, 5)]);
+        assert_eq!(seen(ranges(0), None), [(1, 3), (2, 4), (3, 5), (4, 5)]);
     }
 
     #[test]
     fn an_offset_moves_the_whole_window() {
-        let back = SelectorRanges { offset: 10_000, ..RANGES };
+        let back = ranges(10_000);
         assert_eq!(seen(back, None), [(0, 2), (1, 3), (2, 4), (3, 5)]);
-        let ahead = SelectorRanges { offset: -10_000, ..RANGES };
+        let ahead = ranges(-10_000);
         assert_eq!(seen(ahead, None), [(2, 4), (3, 5), (4, 5), (5, 5)]);
     }
 
     #[test]
     fn incomplete_series_is_evaluated_at_its_complete_time() {
-        assert_eq!(seen(RANGES, Some(35_000)), [(1, 3), (1, 3), (1, 3), (1, 3)]);
+        assert_eq!(seen(ranges(0), Some(35_000)), [(1, 3), (1, 3), (1, 3), (1, 3)]);
     }
 }

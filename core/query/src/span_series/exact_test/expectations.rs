@@ -24,3 +24,24 @@ async fn offsets_and_subqueries_do_not_dip_at_the_present() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn counter_has_the_value_of_the_last_hour_where_only_hours_are_left() {
+    let world = World::with(steady("cart", -6 * HOUR_S + 10, 0), DAY_S).await;
+    let [raw_ms, minutes_ms] = [time_ms(0); 2];
+    world
+        .set_retention("default", RetentionCutoffs { raw_ms, minutes_ms, ..Default::default() })
+        .await;
+    let source = world.source();
+    let half_past = steps(-3 * HOUR_S + 1800, -3 * HOUR_S + 1800, 1);
+    for engine in [Engine::default(), like_prometheus()] {
+        let ask = async |query| ask_engine(&engine, &source, query, half_past).await;
+        for query in ["$calls_total", "sum($calls_total)", "last_over_time($calls_total[5m])"] {
+            assert_eq!(floats(&ask(query).await), [1080.0], "{query}");
+        }
+        for query in ["absent($calls_total)", "absent_over_time($calls_total[5m])"] {
+            assert!(floats(&ask(query).await).is_empty(), "{query}");
+        }
+        assert!(ask("irate($calls_total[5m])").await.infos[0].ends_with("one sample per hour"));
+    }
+}

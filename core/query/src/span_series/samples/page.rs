@@ -25,7 +25,8 @@ pub(super) async fn evaluate(
     options: &Options,
 ) -> Result<Frame, SourceError> {
     let ScanRequest { steps, offset, range_ms, function, .. } = *request;
-    let ranges = SelectorRanges { steps, offset, at: None, length: range_ms };
+    let ranges =
+        SelectorRanges { steps, offset, at: None, length: range_ms, cutoffs: Default::default() };
     let program = vec![Instruction::Function { series: columns(page), ranges, function }];
     let meter = Meter::new(options.max_points, options.memory.clone());
     let mut evaluation = Evaluation::new(program, steps, meter.clone());

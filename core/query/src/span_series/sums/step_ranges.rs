@@ -15,8 +15,6 @@ pub(super) struct StepRanges {
     function: SampleFunction,
     pub(super) firsts: Vec<TimeMs>,
     pub(super) lasts: Vec<TimeMs>,
-    /// Whether some range has no boundary, as if the lookback is shorter than a rollup.
-    has_empty_ranges: bool,
     /// Whether some range is shorter than its last window.
     has_wider_windows: bool,
 }
@@ -36,17 +34,16 @@ impl StepRanges {
             let end = Samples::as_of(complete_to, time - request.offset);
             let last = boundaries.at_or_before(end);
             let width_ms = boundaries.width_at(last);
-            if function.range_ms() < width_ms && !function.is_latest() {
+            if function.range_ms() < width_ms {
                 (last - width_ms, last)
             } else {
                 (boundaries.at_or_before(end - function.range_ms()), last)
             }
         };
         let (firsts, lasts): (Vec<_>, Vec<_>) = request.steps.iter().map(range).unzip();
-        let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
         let is_wider = |last: &TimeMs| function.range_ms() < boundaries.width_at(*last);
         let has_wider_windows = !function.is_latest() && lasts.iter().any(is_wider);
-        StepRanges { boundaries, function, firsts, lasts, has_empty_ranges, has_wider_windows }
+        StepRanges { boundaries, function, firsts, lasts, has_wider_windows }
     }
 
     /// The steps to which the window with this end adds. The search begins at `near`, which should
@@ -71,10 +68,7 @@ impl StepRanges {
     pub(super) fn add_steps_with(&self, active: ActiveRange, found: &mut Vec<Range<usize>>) {
         let start = self.lasts.partition_point(|last| *last < active.first);
         let end = self.firsts.partition_point(|first| *first < active.last);
-        if self.has_empty_ranges {
-            let filled = (start..end).filter(|step| self.firsts[*step] < self.lasts[*step]);
-            found.extend(filled.map(|step| step..step + 1));
-        } else if start < end {
+        if start < end {
             found.push(start..end);
         }
     }
