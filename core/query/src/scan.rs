@@ -38,6 +38,8 @@ pub(crate) struct ScanOptions {
     /// Whether it computes the function of deltas, which is then `rate`, `increase` or none.
     pub(crate) computes_deltas: bool,
     pub(crate) output: Output,
+    /// Whether the rate of deltas is 0 for a week after their last span, and not only for an hour.
+    pub(crate) keeps_silent_series: bool,
     /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
     pub(crate) only_complete: bool,
     /// Deltas count as complete only up to this time, so that all scans of a query move back alike.

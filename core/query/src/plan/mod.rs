@@ -24,6 +24,7 @@ mod order;
 mod relabel;
 mod rules;
 mod scan;
+mod silence;
 mod text;
 
 pub(crate) use compile::compile;

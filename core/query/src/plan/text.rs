@@ -60,6 +60,9 @@ impl Scan {
         if !self.options.computes_samples && !self.options.computes_deltas {
             remarks += ", as samples";
         }
+        if self.options.keeps_silent_series {
+            remarks += ", with silent series";
+        }
         match self.options.output {
             Output::TopK(top_k) => {
                 remarks += &format!(", for {} {}", top_k.kept_first, top_k.count);

@@ -87,6 +87,9 @@ use crate::source::{
     ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError, SpanSource, TimeMs,
 };
 
+/// How long a sum of rates that is compared with a low number goes on after its last delta.
+const SILENCE: Duration = Duration::from_secs(7 * 24 * 3600);
+
 #[derive(Clone)]
 pub struct Options {
     pub naming: Naming,
@@ -318,7 +321,11 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
-        SpanSeries { held_at: request.options.held_at, ..self.clone() }.read_scan(request).await
+        let mut source = SpanSeries { held_at: request.options.held_at, ..self.clone() };
+        if request.options.keeps_silent_series {
+            source.options.idle = self.options.idle.max(SILENCE);
+        }
+        source.read_scan(request).await
     }
 
     async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {

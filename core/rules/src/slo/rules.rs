@@ -231,7 +231,7 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
     })
 }
 
-/// Fires for up to a day after a service's last request.
+/// Fires for up to a week after a service's last request.
 fn silence_alert(silent_for_ms: i64, matcher: &str, naming: &Naming) -> Value {
     let Naming { calls, service, .. } = naming;
     let silent_for = format_duration(silent_for_ms);
@@ -240,7 +240,7 @@ fn silence_alert(silent_for_ms: i64, matcher: &str, naming: &Naming) -> Value {
     };
     json!({
         "alert": "ServiceSilent",
-        "expr": format!("{} unless {}", has_requests("1d"), has_requests(&silent_for)),
+        "expr": format!("{} unless {}", has_requests("7d"), has_requests(&silent_for)),
         "labels": { "severity": "critical" },
         "annotations": { "summary": format!("{{{{ $labels.{service} }}}} has served no request for {silent_for}") },
     })

@@ -45,3 +45,33 @@ async fn counter_has_the_value_of_the_last_hour_where_only_hours_are_left() {
         assert!(ask("irate($calls_total[5m])").await.infos[0].ends_with("one sample per hour"));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_sum_that_is_tested_for_being_low_outlasts_its_series_by_a_week() {
+    let content = merged([steady("cart", 10, 600), steady("pay", 6 * DAY_S, 6 * DAY_S + 600)]);
+    let world = World::with(content, 9 * DAY_S).await;
+    world.compact().await;
+    let source = world.source();
+    let after = |seconds: i64| steps(600 + seconds, 600 + seconds, 1);
+    let rate = r#"rate($calls_total{service_name="cart"}[5m])"#;
+    for source in [HalfElsewhere::without_losses(&source), source] {
+        for query in [
+            "sum(R) == 0",
+            "sum by (service_name, region) (R) * 60 < 1",
+            "1 > sum(R)",
+            "max_over_time(sum(R)[10m:]) == 0",
+        ] {
+            let query = &query.replace('R', rate);
+            assert_eq!(values(&source, query, after(2 * HOUR_S)).await, [0.0], "{query}");
+            assert_eq!(values(&source, query, after(7 * DAY_S)).await, [0.0], "{query}");
+            assert!(values(&source, query, after(8 * DAY_S)).await.is_empty(), "{query}");
+        }
+        for query in ["sum(R)", "R == 0", "sum by (service_version) (R) == 0", "count(sum(R)) < 2"]
+        {
+            let query = &query.replace('R', rate);
+            assert!(values(&source, query, after(2 * HOUR_S)).await.is_empty(), "{query}");
+        }
+        let absent = &format!("absent(sum({rate})) == 1");
+        assert_eq!(values(&source, absent, after(HOUR_S + 300)).await, [1.0]);
+    }
+}
