@@ -40,6 +40,9 @@ pub(crate) struct ScanOptions {
     pub(crate) output: Output,
     /// Whether the rate of deltas is 0 for a week after their last span, and not only for an hour.
     pub(crate) keeps_silent_series: bool,
+    /// The times, with their offset, of other values of the same counters. The query takes the
+    /// difference, so the source warns if series begin or end in between.
+    pub(crate) compared_with: Option<Steps>,
     /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
     pub(crate) only_complete: bool,
     /// Deltas count as complete only up to this time, so that all scans of a query move back alike.

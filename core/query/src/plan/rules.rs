@@ -4,7 +4,7 @@
 //! others are an [`Optimization`] each, and change no result.
 
 use super::silence::keep_silent_series;
-use super::{Arithmetic, BinaryOp, Op, Plan, Scan, ScanId};
+use super::{Arithmetic, BinaryOp, Op, Plan, RangeFunction, Scan, ScanId};
 use crate::fine::Statistic;
 use crate::options::Options;
 use crate::scan::{Output, TopK};
@@ -55,6 +55,7 @@ impl Plan {
             exact_rates(self);
             self.fuse(fine_buckets);
         }
+        counter_differences(self);
         for optimization in Optimization::ALL {
             match optimization {
                 _ if options.disabled_optimizations.contains(&optimization) => {}
@@ -135,6 +136,33 @@ fn last_constant(program: &[Op]) -> Option<(&[Op], f64)> {
         _ => return None,
     };
     (!value.is_nan()).then_some((before, value))
+}
+
+/// A difference of a counter's values at two times lacks the series that have ended in between.
+fn counter_differences(plan: &mut Plan) {
+    use RangeFunction::{Delta, Derivative, Increase, InstantDelta, InstantRate, Rate};
+
+    let is_difference =
+        |op: &Op| matches!(op, Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Sub), .. });
+    let has_difference = plan.program.iter().any(is_difference);
+    for position in 0..plan.scans.len() {
+        let (earlier, later) = plan.scans.split_at_mut(position);
+        let scan = &mut later[0];
+        if let Some(subquery) = &mut scan.subquery
+            && let Some(Rate | Increase | Delta | InstantRate | InstantDelta | Derivative) =
+                scan.function
+            && subquery.plan.program.iter().any(|op| matches!(op, Op::Aggregate(_)))
+        {
+            for counter in subquery.plan.scans.iter_mut().filter(|inner| inner.is_latest()) {
+                counter.compared_with = Some((counter.at, counter.offset));
+            }
+        } else if has_difference && scan.is_latest() {
+            let others = earlier.iter().filter(|of| of.is_latest() && of.has_same_selector(scan));
+            let mut times = others.map(|other| (other.at, other.offset));
+            let other = times.find(|time| *time != (scan.at, scan.offset));
+            scan.compared_with = other.or(scan.compared_with);
+        }
+    }
 }
 
 fn push_function(plan: &mut Plan) {

@@ -29,6 +29,8 @@ pub(crate) struct Scan {
     pub(crate) aggregation: Option<Aggregation>,
     /// What is computed from the histograms, which is exact where they have fine buckets.
     pub(crate) statistic: Option<Statistic>,
+    /// The `@` and the offset of a scan of the same selector, if the query takes their difference.
+    pub(crate) compared_with: Option<(Option<TimeMs>, TimeMs)>,
     pub(crate) options: ScanOptions,
 }
 
@@ -57,6 +59,10 @@ impl Scan {
     }
 
     pub(crate) fn request(&self, tenant: &Tenant, steps: Steps, lookback: TimeMs) -> ScanRequest {
+        let compared_with = self.compared_with.map(|(at, offset)| {
+            let Steps { start, end, step } = at.map_or(steps, Steps::instant);
+            Steps { start: start - offset, end: end - offset, step }
+        });
         ScanRequest {
             tenant: tenant.clone(),
             matchers: self.matchers.clone(),
@@ -65,7 +71,7 @@ impl Scan {
             range_ms: self.range_ms.unwrap_or(lookback),
             function: self.function,
             aggregation: self.aggregation.clone(),
-            options: self.options,
+            options: ScanOptions { compared_with, ..self.options },
         }
     }
 
@@ -89,6 +95,7 @@ impl Scan {
         (self.at, self.offset, self.range_ms) == (other.at, other.offset, other.range_ms)
             && (self.function, self.statistic) == (other.function, other.statistic)
             && (&self.aggregation, &self.options) == (&other.aggregation, &other.options)
+            && self.compared_with == other.compared_with
             && self.has_same_selector(other)
     }
 

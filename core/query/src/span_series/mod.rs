@@ -30,6 +30,7 @@ mod call_exemplars;
 mod columns;
 mod day_counts;
 mod delta_histograms;
+mod ended_counters;
 mod episodes;
 mod exemplars;
 mod fed_series;
@@ -325,7 +326,9 @@ impl SeriesSource for SpanSeries {
         if request.options.keeps_silent_series {
             source.options.idle = self.options.idle.max(SILENCE);
         }
-        source.read_scan(request).await
+        let mut result = source.read_scan(request).await?;
+        result.samples.warnings.extend(self.warning_of_ended_counters(request).await?);
+        Ok(result)
     }
 
     async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {

@@ -75,3 +75,24 @@ async fn only_a_sum_that_is_tested_for_being_low_outlasts_its_series_by_a_week()
         assert_eq!(values(&source, absent, after(HOUR_S + 300)).await, [1.0]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn difference_of_counters_warns_only_where_series_have_begun_or_ended() {
+    let always = |service| spans(&group(service, "GET /"), (-300..=150).map(|nth| (600 * nth, 3)));
+    let nightly = spans(&group("pay", "nightly job"), [(5 * HOUR_S, 3)]);
+    let source =
+        World::with(merged([always("cart"), always("pay"), nightly]), 2 * DAY_S).await.source();
+    for query in [
+        "sum(X) - sum(X offset 1d)",
+        "sum(X - X offset 1d)",
+        "sum(X) - sum(X @ start())",
+        "increase(sum(X)[1d:10m])",
+    ] {
+        for (service, warns) in [("cart", false), ("pay", true)] {
+            let query = query.replace('X', &format!("$calls_total{{service_name={service:?}}}"));
+            let answer = ask(&source, &query, steps(0, DAY_S, DAY_S)).await;
+            let names_increase = answer.warnings.iter().any(|text| text.contains("use increase("));
+            assert_eq!(names_increase, warns, "{query}");
+        }
+    }
+}
