@@ -67,7 +67,8 @@ impl Story {
     /// Returns the pages, after it has compared all results with those of a run without the cut.
     async fn heals(&self, until_s: i64) -> String {
         let undisturbed = Story { failures: self.failures.clone(), ..Story::default() };
-        let expected = undisturbed.run(until_s).await.values(ALL_RESULTS, until_s - 30).await;
+        let expected =
+            Box::pin(undisturbed.run(until_s)).await.values(ALL_RESULTS, until_s - 30).await;
         let world = Box::pin(self.run(until_s)).await;
         let found = world.values(ALL_RESULTS, until_s - 30).await;
         let differences = Vec::from_iter(found.symmetric_difference(&expected).take(9));
