@@ -56,7 +56,7 @@ pub use lineage::{Lineage, Source};
 pub use memory::{MemoryCheck, MemoryDenied, POINT_BYTES};
 pub use native_column::NativeColumn;
 pub use options::{OnLarge, Options};
-pub use parse::{RegexBudget, parse_selector, parse_selectors};
+pub use parse::{RegexBudget, parse_selector, parse_selectors, written_matchers};
 pub use plan::{Optimization, PlanStep, function_names, selectors};
 pub use several_tenants::SeveralTenants;
 pub use shared_histogram::SharedHistogram;

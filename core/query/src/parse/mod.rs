@@ -19,6 +19,6 @@ mod trim;
 pub(crate) use go_regex::from_go;
 pub use regex_budget::RegexBudget;
 pub(crate) use selector::matchers;
-pub use selector::{parse_selector, parse_selectors};
+pub use selector::{parse_selector, parse_selectors, written_matchers};
 pub(crate) use tree::{parse, parse_for_display};
 pub(crate) use trim::{TRIM_LOWER, TRIM_UPPER};

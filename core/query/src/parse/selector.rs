@@ -5,6 +5,7 @@ use promql_parser::parser::{Expr, VectorSelector};
 use tributary_model::{Limit, METRIC_NAME};
 use tributary_store::{MatchOp, Matcher};
 
+use super::guard;
 use super::regex_budget::RegexBudget;
 use super::tree::{parse, parse_within};
 use crate::error::Error;
@@ -12,6 +13,18 @@ use crate::error::Error;
 /// Parses a series selector without modifiers.
 pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, Error> {
     plain_matchers(parse(text)?)
+}
+
+/// The name, the operator and the value of each matcher of a selector, for a server that reads
+/// PromQL. So regular expressions are not translated.
+pub fn written_matchers(text: &str) -> Result<Vec<(String, MatchOp, String)>, Error> {
+    let written = guard::check(text, &mut RegexBudget::default())?.written_patterns;
+    let parts = |matcher: Matcher| {
+        let is_pattern = matches!(matcher.op(), MatchOp::Regex | MatchOp::NotRegex);
+        let value = written.get(matcher.value()).filter(|_| is_pattern);
+        (matcher.name().into(), matcher.op(), value.map_or(matcher.value(), |of| of).into())
+    };
+    Ok(parse_selector(text)?.into_iter().map(parts).collect())
 }
 
 /// Parses all selectors of a request, such as its `match[]` parameters. They share the limits on
@@ -88,6 +101,8 @@ mod tests {
         );
         assert_eq!(parsed(r#"{"a name", "a.b"="c"}"#), r#"__name__="a name",a.b="c""#);
         assert_eq!(parsed(r"{a=~`\d+`}"), r#"a=~"[0-9]+""#);
+        let written = written_matchers(r"{a=~`[\w-]+`}").unwrap();
+        assert_eq!(written, [("a".into(), MatchOp::Regex, r"[\w-]+".into())]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tributary_config::ImportSource;
 use tributary_http_client::{Request, Response};
 use tributary_model::{Labels, METRIC_NAME, keep_first_values, rfc3339};
 use tributary_prometheus::{SeriesPoints, remote_read};
-use tributary_query::parse_selector;
+use tributary_query::written_matchers;
 use tributary_store::MatchOp;
 
 use super::ImportArgs;
@@ -75,14 +75,14 @@ impl Source {
         let matchers = args
             .selector
             .as_deref()
-            .map(parse_selector)
+            .map(written_matchers)
             .transpose()
             .context("--match")?
             .unwrap_or_default();
-        let matchers = matchers.iter().map(|matcher| remote_read::Matcher {
-            operator: OPERATORS.iter().take_while(|(op, _)| *op != matcher.op()).count() as i32,
-            name: matcher.name().into(),
-            value: matcher.value().into(),
+        let matchers = matchers.into_iter().map(|(name, op, value)| remote_read::Matcher {
+            operator: OPERATORS.iter().take_while(|(known, _)| *known != op).count() as i32,
+            name,
+            value,
         });
         Ok(Source {
             server,
