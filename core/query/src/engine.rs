@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, try_join_all};
 use promql_parser::parser::Expr;
 use promql_parser::parser::value::ValueType;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 use tracing::debug_span;
 use tributary_model::{Labels, Tenant};
 use tributary_runtime::{Permit, Share};
@@ -185,15 +185,13 @@ struct Work<'a> {
     params: &'a Params,
     meter: Meter,
     holds: Holds,
-    deadline: Instant,
+    began: Instant,
     /// Set once the query is large.
     slot: Mutex<Option<Permit<Tenant>>>,
 }
 
 /// The memory that a step of a subquery takes, beside that of its values, as a number of samples.
 const SAMPLES_OF_STEP: usize = 3;
-/// A longer timeout could overflow.
-const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 /// A query is large if it computes more values (series × steps) than this, which takes some
 /// milliseconds.
 const LARGE_CELLS: usize = 1 << 21;
@@ -208,18 +206,10 @@ impl<'a> Work<'a> {
         steps: Steps,
     ) -> Result<Self, Error> {
         let meter = Meter::new(options.max_samples, options.memory.clone());
-        let deadline = Instant::now() + options.timeout.min(MAX_TIMEOUT);
+        let began = Instant::now();
         let holds = Holds::default();
-        let mut work = Work {
-            options,
-            source,
-            tenant,
-            params,
-            meter,
-            holds,
-            deadline,
-            slot: Mutex::default(),
-        };
+        let mut work =
+            Work { options, source, tenant, params, meter, holds, began, slot: Mutex::default() };
         if !params.latency_offset_zero {
             let holds = async { Ok(Holds::find(plan, source, tenant, steps.last()).await?) };
             work.holds = work.in_time(holds).await?;
@@ -234,7 +224,8 @@ impl<'a> Work<'a> {
 
     /// The timeout takes effect when the work yields.
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        timeout_at(self.deadline, work).await.unwrap_or(Err(Error::Timeout))
+        let left = self.options.timeout.saturating_sub(self.began.elapsed());
+        timeout(left, work).await.unwrap_or(Err(Error::Timeout))
     }
 
     /// Evaluates a query or a subquery.

@@ -13,6 +13,9 @@ use tributary_model::Tenant;
 use crate::plan::{Plan, Scan};
 use crate::source::{Selection, SeriesSource, SourceError, TimeMs};
 
+/// Each may take a request to every other core.
+const SELECTORS_AT_ONCE: usize = 8;
+
 #[derive(Default)]
 pub(crate) struct Holds {
     /// The completeness time of each scan, by its number.
@@ -40,14 +43,19 @@ impl Holds {
                 None => by_selector.push(vec![scan]),
             }
         }
-        let mut requests = Vec::new();
-        for scans in &by_selector {
-            let matchers = scans[0].matchers.clone();
-            let selection = Selection { tenant: tenant.clone(), matchers, start: time, end: time };
-            requests.push(async move { source.complete_to(&selection).await });
-        }
-        for (scans, complete_to) in by_selector.iter().zip(try_join_all(requests).await?) {
-            holds.complete_to.extend(scans.iter().filter_map(|of| Some((of.number, complete_to?))));
+        for some in by_selector.chunks(SELECTORS_AT_ONCE) {
+            let mut requests = Vec::new();
+            for scans in some {
+                let matchers = scans[0].matchers.clone();
+                let selection =
+                    Selection { tenant: tenant.clone(), matchers, start: time, end: time };
+                requests.push(async move { source.complete_to(&selection).await });
+            }
+            for (scans, complete_to) in some.iter().zip(try_join_all(requests).await?) {
+                holds
+                    .complete_to
+                    .extend(scans.iter().filter_map(|of| Some((of.number, complete_to?))));
+            }
         }
         Ok(holds)
     }

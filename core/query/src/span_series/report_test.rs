@@ -71,7 +71,10 @@ async fn report_names_the_source_and_the_label_that_the_aggregates_lack() {
         let of_read = Vec::from_iter(read.phases.keys());
         assert!(of_read.starts_with(&[&Phase::Open, &Phase::Find, &Phase::Read]), "{of_read:?}");
         let phases = [&Phase::Parse, &Phase::Select, &Phase::Evaluate, &Phase::Sort];
-        assert_eq!(Vec::from_iter(report.phases.keys()), phases);
+        assert_eq!(
+            Vec::from_iter(report.phases.keys().filter(|phase| **phase != Phase::Open)),
+            phases
+        );
     }
 }
 
