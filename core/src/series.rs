@@ -34,6 +34,8 @@ pub(crate) fn local_series(
         let outside = metadata.edges.iter().filter(|(_, edge)| !metadata.may_feed(edge, tenant));
         outside.filter_map(|(id, _)| id.parse().ok()).collect()
     });
+    let for_level = cluster.clone();
+    options.level = Arc::new(move || for_level.membership().level);
     let for_names = cluster.clone();
     options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
     let for_feeds = cluster.clone();

@@ -31,6 +31,8 @@ impl Levels {
     pub const LOCAL_COPIES: u32 = 2;
     /// From this level on, edges have scopes, and the deletion of a tenant erases its counters.
     pub const SCOPES: u32 = 2;
+    /// From this level on, all cores give a counter a value between two rollups.
+    pub const FILLED_ROLLUPS: u32 = 2;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

@@ -62,6 +62,7 @@ use thiserror::Error;
 use tracing::{Instrument, Span, debug_span};
 use tributary_disk::{DiskError, ErrorKind};
 use tributary_model::{Feed, Naming, Tenant};
+use tributary_proto::link::Levels;
 use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
@@ -126,6 +127,8 @@ pub struct Options {
     pub unhealed: UnhealedOutages,
     /// The warnings about data that the cluster has lost between two times.
     pub losses: LossWarnings,
+    /// The cluster's format level.
+    pub level: Arc<dyn Fn() -> u32 + Send + Sync>,
     /// Wraps these tasks, for example to count their memory.
     pub wrap_task: WrapTask,
 }
@@ -150,6 +153,7 @@ impl Default for Options {
             recorded_from: Arc::new(|_, _| None),
             unhealed: Arc::new(|_| BTreeMap::new()),
             losses: Arc::new(|_, _, _| Vec::new()),
+            level: Arc::new(|| Levels::SUPPORTED.newest),
             wrap_task: Arc::new(|task| task),
         }
     }

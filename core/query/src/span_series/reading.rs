@@ -19,6 +19,9 @@ pub(super) struct Reading {
     pub(super) complete_to: Option<TimeMs>,
     /// Sums are computed as if they were complete only up to this time.
     pub(super) held_at: Option<TimeMs>,
+    /// Whether a counter keeps its value until the next rollup. In release 0.1.0 it does so only for
+    /// the lookback, and a sum must not have the parts of only some cores.
+    pub(super) fills_rollups: bool,
     /// The tenant's present bounds, which are the `le` values of all its groups at all times.
     pub(super) bounds_ns: Arc<[u64]>,
     /// Whether a request for series leaves out those that are made from deltas.
@@ -41,6 +44,7 @@ impl Reading {
             idle_ms: 0,
             complete_to: None,
             held_at: None,
+            fills_rollups: false,
             bounds_ns: Arc::default(),
             only_stored: true,
         }

@@ -28,6 +28,7 @@ use futures::future::{BoxFuture, try_join_all};
 use prost::Message;
 use tracing::instrument;
 use tributary_model::Tenant;
+use tributary_proto::link::Levels;
 use tributary_proto::query::{self as proto, answer, request};
 use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, TimeRange, View};
@@ -249,7 +250,13 @@ impl SpanSeries {
             let own = shards.views.iter().flat_map(|view| used_bounds(view, tenant));
             present_bounds(own.chain(others))
         });
-        Reading { bounds_ns: bounds_ns.into(), ..self.reading_without_bounds(complete_to) }
+        let fills_rollups =
+            shards.parts.is_empty() || (self.options.level)() >= Levels::FILLED_ROLLUPS;
+        Reading {
+            bounds_ns: bounds_ns.into(),
+            fills_rollups,
+            ..self.reading_without_bounds(complete_to)
+        }
     }
 
     /// For a request to which the values of `le` make no difference.
@@ -261,6 +268,7 @@ impl SpanSeries {
             idle_ms,
             complete_to,
             held_at: self.held_at,
+            fills_rollups: false,
             bounds_ns: Default::default(),
             only_stored: false,
         }

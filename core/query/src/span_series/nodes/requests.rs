@@ -41,6 +41,7 @@ impl From<ReadRequest> for proto::ReadRequest {
             idle_ms: request.reading.idle_ms,
             complete_to_ms: request.reading.complete_to,
             held_at_ms: request.reading.held_at,
+            fills_rollups: request.reading.fills_rollups,
             bounds_ns: request.reading.bounds_ns.to_vec(),
             only_stored: request.reading.only_stored,
         }
@@ -63,6 +64,7 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
                 idle_ms: request.idle_ms.saturating_abs(),
                 complete_to: request.complete_to_ms,
                 held_at: request.held_at_ms,
+                fills_rollups: request.fills_rollups,
                 bounds_ns: layout.bounds_ns().into(),
                 only_stored: request.only_stored,
             },

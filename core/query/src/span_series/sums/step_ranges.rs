@@ -15,6 +15,8 @@ pub(super) struct StepRanges {
     function: SampleFunction,
     pub(super) firsts: Vec<TimeMs>,
     pub(super) lasts: Vec<TimeMs>,
+    /// Whether some range has no boundary: see `Reading::fills_rollups`.
+    has_empty_ranges: bool,
     /// Whether some range is shorter than its last window.
     has_wider_windows: bool,
 }
@@ -27,6 +29,7 @@ impl StepRanges {
         request: &AggregateRequest,
         complete_to: Option<TimeMs>,
         boundaries: Boundaries,
+        fills_rollups: bool,
     ) -> Self {
         let function = request.function;
         let complete_to = request.only_complete.then_some(complete_to.unwrap_or(TimeMs::MIN));
@@ -34,16 +37,17 @@ impl StepRanges {
             let end = Samples::as_of(complete_to, time - request.offset);
             let last = boundaries.at_or_before(end);
             let width_ms = boundaries.width_at(last);
-            if function.range_ms() < width_ms {
+            if function.range_ms() < width_ms && (fills_rollups || !function.is_latest()) {
                 (last - width_ms, last)
             } else {
                 (boundaries.at_or_before(end - function.range_ms()), last)
             }
         };
         let (firsts, lasts): (Vec<_>, Vec<_>) = request.steps.iter().map(range).unzip();
+        let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
         let is_wider = |last: &TimeMs| function.range_ms() < boundaries.width_at(*last);
         let has_wider_windows = !function.is_latest() && lasts.iter().any(is_wider);
-        StepRanges { boundaries, function, firsts, lasts, has_wider_windows }
+        StepRanges { boundaries, function, firsts, lasts, has_empty_ranges, has_wider_windows }
     }
 
     /// The steps to which the window with this end adds. The search begins at `near`, which should
@@ -68,7 +72,10 @@ impl StepRanges {
     pub(super) fn add_steps_with(&self, active: ActiveRange, found: &mut Vec<Range<usize>>) {
         let start = self.lasts.partition_point(|last| *last < active.first);
         let end = self.firsts.partition_point(|first| *first < active.last);
-        if start < end {
+        if self.has_empty_ranges {
+            let filled = (start..end).filter(|step| self.firsts[*step] < self.lasts[*step]);
+            found.extend(filled.map(|step| step..step + 1));
+        } else if start < end {
             found.push(start..end);
         }
     }
@@ -132,7 +139,7 @@ mod tests {
             only_complete: true,
         };
         let boundaries = Boundaries { window_ms: 10_000, cutoffs: Default::default() };
-        StepRanges::of(&request, Some(130_000), boundaries)
+        StepRanges::of(&request, Some(130_000), boundaries, true)
     }
 
     #[test]

@@ -117,7 +117,12 @@ impl Table {
             let SumsRequest { aggregate, reading, cutoffs, .. } = &*self.request;
             let boundaries = Boundaries { window_ms, cutoffs: *cutoffs };
             let complete_to = reading.complete_to.min(Some(reading.held_at.unwrap_or(TimeMs::MAX)));
-            self.ranges.push(Arc::new(StepRanges::of(aggregate, complete_to, boundaries)));
+            self.ranges.push(Arc::new(StepRanges::of(
+                aggregate,
+                complete_to,
+                boundaries,
+                reading.fills_rollups,
+            )));
             self.ranges.len() - 1
         });
         &self.ranges[at]
