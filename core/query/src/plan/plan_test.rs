@@ -21,7 +21,7 @@ fn plans(options: Options, queries: &[&str]) -> String {
     text
 }
 
-const QUERIES: [&str; 8] = [
+const QUERIES: [&str; 9] = [
     r#"sum by (b, a) ((rate(x{c=~"d|e"}[5m]))) / on (a) group_left max(-y offset 1h)"#,
     "topk(5, sum by (a) (increase(x[1d]))) > 2 * time()",
     "histogram_quantile(99 / 100, sum by (le) (rate(x[5m] @ 60)))",
@@ -30,6 +30,7 @@ const QUERIES: [&str; 8] = [
     "sum(quantile_over_time(0.5, avg(a)[1h:5m] offset -1m))",
     "absent_over_time(a[1h]) or predict_linear(a[1h], 60)",
     "a[5m]",
+    "sum(rate(a[5m])) / sum(rate(b[5m])) < 1 or sum(rate(a[5m])) / sum(rate(a[5m] offset 1d)) < 1",
 ];
 
 #[test]
@@ -78,6 +79,18 @@ fn rules_move_operations_into_scans() {
             60
         # a[5m]
         scan a[5m], as samples  [1]
+        # sum(rate(a[5m])) / sum(rate(b[5m])) < 1 or sum(rate(a[5m])) / sum(rate(a[5m] offset 1d)) < 1
+        or
+          <
+            /
+              scan sum (rate(a[5m]))  [1]
+              scan sum (rate(b[5m]))  [2]
+            1
+          <
+            /
+              scan sum (rate(a[5m])), with silent series  [3]
+              scan sum (rate(a[5m] offset 1d))  [4]
+            1
     "##]]
     .assert_eq(&plans(Options::default(), &QUERIES));
 }

@@ -3,7 +3,7 @@
 //! The first ones say what a query *means* for deltas, where that differs from scraped samples. The
 //! others are an [`Optimization`] each, and change no result.
 
-use super::silence::keep_silent_series;
+use super::silence::{Use, keep_silent_series};
 use super::{Arithmetic, BinaryOp, Op, Plan, RangeFunction, Scan, ScanId};
 use crate::fine::Statistic;
 use crate::options::Options;
@@ -44,7 +44,7 @@ impl Optimization {
 impl Plan {
     pub(crate) fn rewrite(&mut self, options: &Options) {
         if !options.prometheus_semantics {
-            keep_silent_series(self, false);
+            keep_silent_series(self, Use::Other);
         }
         self.rewrite_with_subqueries(options, &mut 0);
     }

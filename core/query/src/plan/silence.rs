@@ -3,7 +3,7 @@
 //! A series of deltas ends an hour after its last span, so that replaced versions leave the graphs
 //! and `absent` becomes true. A sum that is tested for being low goes on with 0 for a week instead.
 
-use super::{Arithmetic, BinaryOp, Comparison, Op, Plan, RangeFunction, SetOp};
+use super::{Arithmetic, BinaryOp, Comparison, Op, Plan, RangeFunction, Scan, SetOp};
 use crate::source::{AggregateOp, Aggregation, Grouping};
 
 /// A sum by one of these labels ends as its series do, since their values come and go.
@@ -16,49 +16,70 @@ const CHURNING_LABELS: [&str; 6] = [
     "host_name",
 ];
 
-/// `is_tested` says whether the result of the plan is tested for being low.
-pub(super) fn keep_silent_series(plan: &mut Plan, is_tested: bool) {
+/// What happens to the result of an operation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Use {
+    Other,
+    /// It is tested for being low.
+    Tested,
+    /// It goes into a sum that is tested for being low.
+    InTestedSum,
+}
+
+pub(super) fn keep_silent_series(plan: &mut Plan, of_result: Use) {
     use RangeFunction::{Average, Last, Max, Min, Sum};
 
     let operands = plan.operands();
     let Plan { program, scans, .. } = plan;
-    let mut tested = vec![false; program.len()];
-    tested.last_mut().into_iter().for_each(|result| *result = is_tested);
+    let mut uses = vec![Use::Other; program.len()];
+    if let Some(last) = uses.last_mut() {
+        *last = of_result;
+    }
     for (position, op) in program.iter().enumerate().rev() {
         let own = &operands[position];
-        let is_tested = tested[position];
+        let own_use = uses[position];
         match op {
             Op::Binary { op: BinaryOp::Comparison(comparison), .. } => {
                 use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
-                tested[own[0]] = matches!(comparison, Equal | Less | LessOrEqual);
-                tested[own[1]] = matches!(comparison, Equal | Greater | GreaterOrEqual)
-                    && matches!(program[own[0]], Op::Number(_));
-            }
-            Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Add | Arithmetic::Mul), .. } => {
-                own.iter().for_each(|operand| tested[*operand] = is_tested);
-            }
-            Op::Aggregate(aggregation) if is_tested && is_lasting_sum(aggregation) => {
-                tested[own[0]] = true;
-                if let Op::Scan(id) = program[own[0]] {
-                    scans[id.0].options.keeps_silent_series = scans[id.0].is_rate();
+                match (comparison, &program[own[0]]) {
+                    (Equal | Greater | GreaterOrEqual, Op::Number(_)) => uses[own[1]] = Use::Tested,
+                    (Equal | Less | LessOrEqual, _) => uses[own[0]] = Use::Tested,
+                    _ => {}
                 }
+            }
+            // A share of the present requests has no value without them in any case.
+            Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Div), .. }
+                if is_present_rate(&program[..=own[1]], scans) => {}
+            Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Add | Arithmetic::Mul), .. } => {
+                own.iter().for_each(|operand| uses[*operand] = own_use);
+            }
+            Op::Aggregate(aggregation) if own_use != Use::Other && is_lasting_sum(aggregation) => {
+                uses[own[0]] = Use::InTestedSum;
             }
             Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Sub | Arithmetic::Div), .. }
             | Op::Set { op: SetOp::And, .. }
             | Op::Map(_)
             | Op::MapWith(_)
             | Op::Clamp
-            | Op::Relabel(_) => tested[own[0]] = is_tested,
+            | Op::Relabel(_) => uses[own[0]] = own_use,
             Op::Scan(id) => {
                 let scan = &mut scans[id.0];
+                scan.options.keeps_silent_series = own_use == Use::InTestedSum && scan.is_rate();
                 let keeps_zero = matches!(scan.function, Some(Average | Last | Max | Min | Sum));
                 if let Some(subquery) = &mut scan.subquery {
-                    keep_silent_series(&mut subquery.plan, is_tested && keeps_zero);
+                    let inner_use = if keeps_zero { own_use } else { Use::Other };
+                    keep_silent_series(&mut subquery.plan, inner_use);
                 }
             }
             _ => {}
         }
     }
+}
+
+/// Whether a program ends with a rate without an offset, or with an aggregation of one.
+fn is_present_rate(program: &[Op], scans: &[Scan]) -> bool {
+    let ([.., Op::Scan(id)] | [.., Op::Scan(id), Op::Aggregate(_)]) = program else { return false };
+    scans[id.0].is_rate() && scans[id.0].offset == 0
 }
 
 fn is_lasting_sum(Aggregation { op, grouping }: &Aggregation) -> bool {

@@ -58,7 +58,7 @@ async fn only_a_sum_that_is_tested_for_being_low_outlasts_its_series_by_a_week()
         for query in [
             "sum(R) == 0",
             "sum by (service_name, region) (R) * 60 < 1",
-            "1 > sum(R)",
+            "1 > sum(R * 60)",
             "max_over_time(sum(R)[10m:]) == 0",
         ] {
             let query = &query.replace('R', rate);
