@@ -147,6 +147,7 @@ impl Compiler {
             }
             _ => return Err(Error::Parse("expected a range vector".into())),
         };
+        scan.matchers.sort_by(|a, b| a.name().cmp(b.name()));
         scan.offset = offset(parsed_offset.as_ref())?;
         scan.at = self.at(at.as_ref())?;
         self.scans.push(scan);

@@ -153,11 +153,13 @@ fn counter_differences(plan: &mut Plan) {
                 scan.function
             && subquery.plan.program.iter().any(|op| matches!(op, Op::Aggregate(_)))
         {
-            for counter in subquery.plan.scans.iter_mut().filter(|inner| inner.is_latest()) {
+            for counter in subquery.plan.scans.iter_mut().filter(|inner| inner.has_counter_values())
+            {
                 counter.compared_with = Some((counter.at, counter.offset));
             }
-        } else if has_difference && scan.is_latest() {
-            let others = earlier.iter().filter(|of| of.is_latest() && of.has_same_selector(scan));
+        } else if has_difference && scan.has_counter_values() {
+            let others =
+                earlier.iter().filter(|of| of.has_counter_values() && of.has_same_selector(scan));
             let mut times = others.map(|other| (other.at, other.offset));
             let other = times.find(|time| *time != (scan.at, scan.offset));
             scan.compared_with = other.or(scan.compared_with);

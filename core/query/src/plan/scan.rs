@@ -14,6 +14,7 @@ use crate::steps::Steps;
 pub(crate) struct Scan {
     /// The number by which the text of the plan and the report of the query call it.
     pub(crate) number: usize,
+    /// They are sorted by their labels.
     pub(crate) matchers: Vec<Matcher>,
     /// The `offset` modifier: how far the evaluation time is moved back, or forward if negative.
     pub(crate) offset: TimeMs,
@@ -78,6 +79,12 @@ impl Scan {
     /// Whether this is a plain instant selector.
     pub(super) fn is_latest(&self) -> bool {
         self.range_ms.is_none() && self.function.is_none()
+    }
+
+    /// Whether the result for a counter is its present value.
+    pub(super) fn has_counter_values(&self) -> bool {
+        let is_last = matches!(self.function, Some(RangeFunction::Last | RangeFunction::Max));
+        self.subquery.is_none() && (is_last || self.is_latest())
     }
 
     /// Whether this is `rate` or `increase` of a selector.

@@ -27,7 +27,9 @@ impl SpanSeries {
             SampleFunction::Increase { range_ms: end - own.start.min(other.start) + range_ms };
         let latest = SampleFunction::Latest { lookback_ms: range_ms };
         let mut known = None;
-        for (steps, function) in [(own, latest), (other, latest), (Steps::instant(end), whole)] {
+        let mut reads = vec![(own, latest), (other, latest), (Steps::instant(end), whole)];
+        reads.dedup();
+        for (steps, function) in reads {
             let count = AggregateRequest {
                 tenant: request.tenant.clone(),
                 matchers: matchers.clone(),
@@ -40,8 +42,13 @@ impl SpanSeries {
                 }),
                 only_complete: request.options.only_complete,
             };
-            let found = with_retries(|| Box::pin(self.read_aggregate(&count, None))).await?;
-            let counts = if found.values.is_empty() { vec![0.0] } else { found.values };
+            let counts = match with_retries(|| Box::pin(self.read_aggregate(&count, None))).await {
+                Ok(found) if found.values.is_empty() => vec![0.0],
+                Ok(found) => found.values,
+                // So many label sets do not all last. NaN equals no count.
+                Err(SourceError::TooMuch(_)) => vec![f64::NAN],
+                Err(error) => return Err(error),
+            };
             let first = *known.get_or_insert(counts[0]);
             if counts.iter().any(|count| *count != first) {
                 let metric = exact_name(matchers).unwrap_or_default();
