@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::{error, warn};
 use tributary_metadata::{DataLoss, LossCause, MetadataCommand};
@@ -55,15 +54,17 @@ impl Shards for Cluster {
         shard: ShardId,
         batches: &[ProducerMessage],
     ) -> Vec<Result<Ack, ProposeError>> {
-        let latest_ms = Some(self.now_ms() + MAX_WATERMARK_LEAD_MS);
-        if self.has_checked_time() && batches.iter().all(|batch| batch.watermark_ms() <= latest_ms)
-        {
-            let answers = self.store.propose_in_order(shard, batches).await;
+        if self.has_checked_time() {
+            let answers = if batches.iter().any(|batch| is_from_the_future(batch, self.now_ms())) {
+                self.propose_from_the_future(shard, batches.to_vec()).await
+            } else {
+                self.store.propose_in_order(shard, batches).await
+            };
             if !answers.contains(&Ok(Ack::ProducerClosed)) {
                 return answers;
             }
         }
-        // The edge's clock may be wrong, which `propose` makes up for.
+        // The edge's clock may be far behind, which `propose` makes up for.
         let mut answers = Vec::new();
         for batch in batches {
             answers.push(match answers.last() {
@@ -170,19 +171,9 @@ impl Cluster {
         shard: ShardId,
         message: ProducerMessage,
     ) -> Result<Ack, ProposeError> {
-        let now_ms = self.now_ms();
         match message.watermark_ms() {
-            // The edge would count as complete until that time, whether it sends or not.
-            Some(watermark_ms) if watermark_ms > now_ms + MAX_WATERMARK_LEAD_MS => {
-                let message = message.with_watermark(now_ms - now_ms % MAX_WATERMARK_LEAD_MS);
-                // The task goes on if the edge stops waiting, since the shard's next response would
-                // not tell of a loss.
-                let proposed = tokio::spawn(self.clone().propose_from_the_future(shard, message));
-                let unavailable = |error: JoinError| ProposeError::Unavailable {
-                    shard,
-                    reason: error.to_string(),
-                };
-                proposed.await.map_err(unavailable)?
+            _ if is_from_the_future(&message, self.now_ms()) => {
+                self.propose_from_the_future(shard, vec![message]).await.remove(0)
             }
             // The shard may take a new producer for one that has expired long ago.
             Some(..EARLIEST_WATERMARK_MS) => {
@@ -197,17 +188,41 @@ impl Cluster {
         }
     }
 
-    /// Records a loss if the shard drops samples which an edge has acknowledged by its own clock.
+    /// Proposes messages in order, with watermarks that are not ahead of the cluster time. Otherwise
+    /// the edge would count as complete until then, whether it sends or not.
     async fn propose_from_the_future(
-        self,
+        &self,
         shard: ShardId,
-        message: ProducerMessage,
-    ) -> Result<Ack, ProposeError> {
-        let edge = message.producer().edge;
-        let ack = self.store.propose(shard, message).await?;
-        if ack != Ack::AppliedInPart {
-            return Ok(ack);
-        }
+        messages: Vec<ProducerMessage>,
+    ) -> Vec<Result<Ack, ProposeError>> {
+        let now_ms = self.now_ms();
+        let count = messages.len();
+        let edge = messages[0].producer().edge;
+        let are_ahead = Vec::from_iter(messages.iter().map(|of| is_from_the_future(of, now_ms)));
+        let present_ms = now_ms - now_ms % MAX_WATERMARK_LEAD_MS;
+        let plausible = |(message, is_ahead): (ProducerMessage, &bool)| {
+            if *is_ahead { message.with_watermark(present_ms) } else { message }
+        };
+        let messages = Vec::from_iter(messages.into_iter().zip(&are_ahead).map(plausible));
+        let cluster = self.clone();
+        // The task goes on if the edge stops waiting, since the shard's next response would not
+        // tell of a loss.
+        let proposed = tokio::spawn(async move {
+            let answers = cluster.store.propose_in_order(shard, &messages).await;
+            let is_dropped = |(answer, is_ahead)| is_ahead && answer == &Ok(Ack::AppliedInPart);
+            if answers.iter().zip(are_ahead).any(is_dropped) {
+                cluster.record_samples_from_the_future(shard, edge).await;
+            }
+            answers
+        });
+        proposed.await.unwrap_or_else(|error| {
+            vec![Err(ProposeError::Unavailable { shard, reason: error.to_string() }); count]
+        })
+    }
+
+    /// Records as a loss that the shard has dropped samples which an edge has acknowledged by its
+    /// own clock.
+    async fn record_samples_from_the_future(&self, shard: ShardId, edge: EdgeId) {
         let now_ms = self.now_ms();
         let mut loss = DataLoss::after(LossCause::MissingBatches, now_ms, now_ms, [shard.0]);
         let name = self.metadata().edges.get(&edge.to_string()).map(|edge| edge.name.to_string());
@@ -219,7 +234,6 @@ impl Cluster {
         {
             sleep(Duration::from_secs(1)).await;
         }
-        Ok(ack)
     }
 
     fn loss_of(&self, edge: EdgeId, report: &ReportLoss) -> Result<DataLoss, ChangeError> {
@@ -242,4 +256,8 @@ impl Cluster {
         loss.edges.extend(metadata.edges.get(&edge.to_string()).map(|edge| edge.name.to_string()));
         Ok(DataLoss { tenants: self.tenants_of(edge), ..loss })
     }
+}
+
+fn is_from_the_future(message: &ProducerMessage, now_ms: i64) -> bool {
+    message.watermark_ms() > Some(now_ms + MAX_WATERMARK_LEAD_MS)
 }

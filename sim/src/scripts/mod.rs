@@ -88,6 +88,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     clocks::an_edge_that_boots_in_1970_loses_nothing { cores: 1, shards: 2 }
     networks::an_edge_falls_back_to_tcp_and_returns_to_quic { duration: LONGEST }
     networks::a_backlog_takes_few_round_trips_over_quic { cores: 1, shards: 1, latency: Duration::from_millis(350), duration: LONGEST.saturating_mul(2) }
+    networks::a_backlog_takes_few_round_trips_although_the_clock_is_ahead { shards: 1, latency: Duration::from_millis(100), duration: LONGEST.saturating_mul(2) }
     networks::a_backlog_takes_few_round_trips_over_tcp { cores: 1, shards: 1, latency: Duration::from_millis(350), duration: LONGEST.saturating_mul(2) }
     gray::a_third_core_relays_around_a_broken_link { duration: LONGEST }
     gray::a_core_whose_links_all_lose_packets_gives_up_its_work { duration: LONGEST }

@@ -24,15 +24,20 @@ pub(super) async fn an_edge_falls_back_to_tcp_and_returns_to_quic(cores: &Cores)
 }
 
 pub(super) async fn a_backlog_takes_few_round_trips_over_quic(cores: &Cores) {
-    catch_up(cores, Transport::Quic).await;
+    catch_up(cores, Transport::Quic, 0).await;
+}
+
+/// The cores correct the watermarks of these batches, and replicate them among each other.
+pub(super) async fn a_backlog_takes_few_round_trips_although_the_clock_is_ahead(cores: &Cores) {
+    catch_up(cores, Transport::Quic, 280_000).await;
 }
 
 pub(super) async fn a_backlog_takes_few_round_trips_over_tcp(cores: &Cores) {
-    catch_up(cores, Transport::Tcp).await;
+    catch_up(cores, Transport::Tcp, 0).await;
 }
 
 /// The outage leaves a batch for about each second. One for each round trip would take minutes.
-async fn catch_up(cores: &Cores, transport: Transport) {
+async fn catch_up(cores: &Cores, transport: Transport, clock_ahead_ms: i64) {
     let edge = EdgeNode::start(1, "north", cores).await;
     let network = &cores.surroundings.network;
     network.set_udp_blocked(edge.machine.ip, transport == Transport::Tcp);
@@ -40,6 +45,7 @@ async fn catch_up(cores: &Cores, transport: Transport) {
     cores.await_calls("before", 1).await;
 
     network.blocked.lock().extend(cores.in_use().map(|core| (edge.machine.ip, core.machine.ip)));
+    edge.clock.step_to(clock_ahead_ms);
     for _ in 0..OUTAGE_S {
         let labels = Labels::from_pairs([(METRIC_NAME, "clock")]);
         edge.write_sample(labels, now_ms(), 1.0).await;
