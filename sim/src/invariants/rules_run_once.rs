@@ -144,7 +144,10 @@ pub(crate) async fn rules_run_once(
         }
     }
     let mut resolved = BTreeMap::new();
-    for ReceivedAlert { starts_ms, ends_ms, is_resolved, .. } in delivered.0.lock().iter() {
+    let delivered = delivered.0.lock();
+    // The cluster sends alerts of its own, such as the one about a site that is cut off.
+    let tides = delivered.iter().filter(|alert| alert.name == "Tide");
+    for ReceivedAlert { starts_ms, ends_ms, is_resolved, .. } in tides {
         let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
         // A slow rule group leaves out timestamps. The samples rule that out only up to `to_ms`.
         let due_end_ms = starts_ms + FIRING_MS.end - FIRING_MS.start;

@@ -24,6 +24,8 @@ const AFTERMATH: Duration = Duration::from_secs(5);
 const RULES_PERIOD_MS: i64 = 20_000;
 /// From this latency on, the queries of a rule group can take half of its interval of 2 s.
 const SLOW_RULES_LATENCY: Duration = Duration::from_millis(50);
+/// Such a group catches up slowly, and tries that for a minute before it skips timestamps.
+const SLOW_RULES_RECOVERY: Duration = Duration::from_secs(120);
 
 impl World {
     /// Checks that the cluster heals by itself. Only then do nodes restart, since a restart would
@@ -114,16 +116,29 @@ impl World {
         }
         invariants::remote_write_has_no_gap(&self.observed.remote_store, period_ms.clone()).await?;
         let (from_ms, mut to_ms) = period_ms.into_inner();
-        if self.plan.latency >= SLOW_RULES_LATENCY
-            && let Some(skipped_ms) = self.first_skipped_ms(from_ms)
-        {
-            self.trace.event(format_args!("a slow rule group has skipped {skipped_ms}"));
-            to_ms = to_ms.min(from_ms.max(skipped_ms - 1));
+        if self.plan.latency >= SLOW_RULES_LATENCY {
+            self.await_slow_rules(to_ms).await;
+            if let Some(skipped_ms) = self.first_skipped_ms(from_ms) {
+                self.trace.event(format_args!("a slow rule group has skipped {skipped_ms}"));
+                to_ms = to_ms.min(from_ms.max(skipped_ms - 1));
+            }
         }
         let delivered = self.observed.delivered.clone();
         let checked =
             self.cores.call(|core| invariants::rules_run_once(core, delivered, from_ms..=to_ms));
         checked.await.expect("the cores run")
+    }
+
+    /// Waits until every rule group has evaluated or skipped a time.
+    async fn await_slow_rules(&self, to_ms: i64) {
+        let deadline = Instant::now() + SLOW_RULES_RECOVERY;
+        let is_behind = |core: &CoreNode| {
+            let groups = core.handle().rules.groups(&Tenant::system());
+            groups.iter().any(|group| group.state.evaluated_ms < Some(to_ms))
+        };
+        while self.cores.in_use().any(is_behind) && Instant::now() < deadline {
+            sleep(Duration::from_secs(1)).await;
+        }
     }
 
     /// The beginning of the first gap after a time that a rule group reports because it was slow.
