@@ -25,6 +25,7 @@ fn types_of_the_web_ui_are_up_to_date() {
     types.visit::<Explanation>();
     types.visit::<Heatmap>();
     types.visit::<Overview>();
+    types.visit::<tributary_query::PlanStep>();
     types.visit::<cluster::EdgeList>();
     types.visit::<incidents::IncidentList>();
     types.visit::<regions::Completeness>();

@@ -1,10 +1,9 @@
 //! `tributary ctl explain`. It reads a tenant's data, so it needs an API key of that tenant if the
 //! core requires API keys.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 use serde_json::Value;
-use tonic::Request;
 use tributary_admin_proto::ExplainRequest;
 use tributary_model::{escape_controls, rfc3339};
 
@@ -34,7 +33,8 @@ pub struct ExplainArgs {
 }
 
 pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
-    let ExplainArgs { service, from, to, labels, offset, of: TenantArgs { tenant, admin } } = args;
+    let ExplainArgs { service, from, to, labels, offset, of } = args;
+    let TenantArgs { tenant, admin } = &of;
     let [start, end] = [from, to].map(|time_ms| time_ms.map(rfc3339::format));
     let given = [
         ("service", service.clone()),
@@ -45,10 +45,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     ];
     let parameters =
         given.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect();
-    let named =
-        tenant.parse().with_context(|| format!("{tenant:?} is not the name of a tenant"))?;
-    let mut request = Request::new(ExplainRequest { tenant: tenant.clone(), parameters });
-    request.metadata_mut().insert("x-scope-orgid", named);
+    let request = of.reading(ExplainRequest { tenant: tenant.clone(), parameters })?;
     let answer: Value =
         serde_json::from_str(&admin.call(async |core| core.explain(request).await).await?.json)?;
     let [incidents, causes] =

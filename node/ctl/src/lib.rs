@@ -12,6 +12,7 @@ mod explain;
 mod import;
 mod keys;
 mod login;
+mod plan;
 mod progress;
 mod rule_checks;
 mod rule_files;
@@ -74,6 +75,8 @@ pub enum Command {
     /// Shows incidents, and which labels account for a change in the failures, slow requests or
     /// traffic of a service
     Explain(explain::ExplainArgs),
+    /// Runs a PromQL query, and shows its plan with what each step has read
+    Plan(plan::PlanArgs),
     /// Copies the samples of a Prometheus-compatible server, and goes on after an interruption
     Import(import::ImportArgs),
     /// Lists and revokes join tokens
@@ -109,6 +112,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
             Command::Rule(command) => rules::run(command).await,
             Command::Slo(command) => slos::run(command).await,
             Command::Explain(args) => explain::run(args).await,
+            Command::Plan(args) => plan::run(args).await,
             Command::Import(args) => import::run(args).await,
             Command::Token(command) => tokens::run(command).await,
             Command::Status(args) => return status::run(args).await,

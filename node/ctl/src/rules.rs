@@ -29,6 +29,18 @@ pub struct TenantArgs {
     pub(crate) admin: AdminArgs,
 }
 
+impl TenantArgs {
+    /// A request that reads the tenant's data, which is authorized as one over HTTP is.
+    pub(crate) fn reading<T>(&self, message: T) -> Result<tonic::Request<T>> {
+        let tenant = &self.tenant;
+        let named =
+            tenant.parse().with_context(|| format!("{tenant:?} is not the name of a tenant"))?;
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert("x-scope-orgid", named);
+        Ok(request)
+    }
+}
+
 #[derive(Subcommand)]
 pub enum RuleCommand {
     /// Uploads Prometheus rule files to the cluster. Each replaces the file with the same path

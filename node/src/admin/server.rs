@@ -277,18 +277,16 @@ impl Admin for AdminService {
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Answer<Explanation> {
-        let caller = request.extensions().get::<Caller>().cloned().expect("the guard adds it");
-        let ExplainRequest { tenant, parameters } = request.into_inner();
-        // Only an operator may learn which tenants exist.
-        if caller.is_operator {
-            self.tenant(&tenant)?;
-        }
-        if caller.tenant.as_str() != tenant {
-            return Err(Status::permission_denied(Denied::OtherTenant.to_string()));
-        }
-        let explained = self.api.explain(caller.tenant, parameters.into_iter().collect());
+        let tenant = self.tenant_to_read(&request, &request.get_ref().tenant)?;
+        let explained = self.api.explain(tenant, Vec::from_iter(request.into_inner().parameters));
         let explanation = explained.await.map_err(Status::failed_precondition)?;
         Ok(Response::new(Explanation { json: serde_json::json!(explanation).to_string() }))
+    }
+
+    async fn plan_query(&self, request: Request<PlanQueryRequest>) -> Answer<QueryPlan> {
+        let tenant = self.tenant_to_read(&request, &request.get_ref().tenant)?;
+        let planned = self.api.plan_query(tenant, Vec::from_iter(request.into_inner().parameters));
+        Ok(Response::new(QueryPlan { json: planned.await.map_err(Status::failed_precondition)? }))
     }
 
     async fn list_tokens(&self, _: Request<ListTokensRequest>) -> Answer<ListTokensResponse> {
@@ -368,6 +366,19 @@ impl AdminService {
         self.core.control.tenants.find_in_use(name).map_err(status)
     }
 
+    /// Checks that the caller may read the data of the tenant that a request names.
+    fn tenant_to_read<T>(&self, request: &Request<T>, named: &str) -> Result<Tenant, Status> {
+        let caller = request.extensions().get::<Caller>().expect("the guard adds it");
+        // Only an operator may learn which tenants exist.
+        if caller.is_operator {
+            self.tenant(named)?;
+        }
+        if caller.tenant.as_str() != named {
+            return Err(Status::permission_denied(Denied::OtherTenant.to_string()));
+        }
+        Ok(caller.tenant.clone())
+    }
+
     fn tenant_file(&self, name: &str) -> Answer<TenantFile> {
         let (tenant, spec) = self.core.control.tenants.get(name).map_err(status)?;
         Ok(Response::new(TenantFile {
@@ -398,7 +409,7 @@ pub(crate) fn permission_of(path: &str) -> Option<Permission> {
             | "GetCa" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives"
             | "ListBackups" | "GetCardinality" | "ListTemplates" | "ListAudit",
         )) => Some(Permission::Observe),
-        Some(("Admin", "Explain")) => Some(Permission::Data(Scope::Read)),
+        Some(("Admin", "Explain" | "PlanQuery")) => Some(Permission::Data(Scope::Read)),
         Some(_) | None => Some(Permission::Operate),
     }
 }

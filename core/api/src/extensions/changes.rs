@@ -2,11 +2,9 @@
 //! which labels account for the change.
 
 use axum::response::Response;
-use tracing::{Instrument, debug_span};
-use tributary_access::Caller;
 use tributary_incidents::{Explanation, OverviewRequest, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
-use tributary_query::report::{QueryDescription, TARGET};
+use tributary_query::report::QueryDescription;
 use tributary_query::{Error as QueryError, parse_selector};
 use tributary_runtime::DAY_MS;
 use tributary_store::Matcher;
@@ -73,21 +71,12 @@ impl Api {
         tenant: Tenant,
         parameters: Vec<(String, String)>,
     ) -> Result<Explanation, String> {
-        let slot = self.admission().take_queue_slot(&tenant).map_err(|error| error.message)?;
-        let work = |_| {
-            let caller = Caller::new(tenant.clone(), false);
-            let api = TenantApi::new(self.clone(), caller);
+        let work = |api, _| {
             let parameters = Parameters(parameters.clone());
             async move { explain(&api, &parameters).await }
         };
-        let span = debug_span!(target: TARGET, "request", %tenant);
         let description = QueryDescription::new("ctl explain", "");
-        let mut query = self.options().slow_queries.watch(span, &tenant, description);
-        let running = self.run_admitted(&slot, self.engine().options().timeout, work);
-        let explained = running.instrument(query.span()).await.flatten();
-        query.set_outcome(explained.as_ref().err().map(|error| error.kind.reason()));
-        let (explanation, _warnings) = explained.map_err(|error| error.message)?;
-        Ok(explanation)
+        Ok(self.serve_ctl(&tenant, description, work).await?.0)
     }
 }
 

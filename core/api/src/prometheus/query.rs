@@ -3,10 +3,10 @@
 use axum::Extension;
 use axum::response::Response;
 use tracing::{Instrument, debug_span};
-use tributary_model::Naming;
-use tributary_query::report::{TARGET, current_report};
+use tributary_model::{Naming, Tenant};
+use tributary_query::report::{QueryDescription, TARGET, current_report};
 use tributary_query::{
-    Engine, Error as QueryError, OnLarge, Params, QueryResult, Steps, Value, json,
+    Engine, Error as QueryError, OnLarge, Params, QueryResult, SampleCounts, Steps, Value, json,
 };
 
 use super::stats::Stats;
@@ -16,6 +16,7 @@ use crate::request::error::ApiError;
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 use crate::request::units;
+use crate::state::Api;
 
 pub(crate) async fn instant(
     api: TenantApi,
@@ -36,6 +37,45 @@ pub(crate) async fn range(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let request = QueryRequest::new(&api, admitted, &parameters)?;
+    let steps = steps_of(&parameters)?;
+    let source = api.source();
+    let tenant = api.tenant();
+    let work = request.engine.range(source, tenant, &request.query, steps, &request.params);
+    request.respond(&api, steps, work).await
+}
+
+impl Api {
+    /// Serves `tributary ctl plan`: runs a query, and returns only its statistics, in JSON.
+    pub async fn plan_query(
+        &self,
+        tenant: Tenant,
+        parameters: Vec<(String, String)>,
+    ) -> Result<String, String> {
+        let parameters = Parameters(parameters);
+        let description = QueryDescription::new("ctl plan", parameters.get("query").unwrap_or(""));
+        let work = |api, admitted| stats_of(api, admitted, Parameters(parameters.0.clone()));
+        self.serve_ctl(&tenant, description, work).await
+    }
+}
+
+async fn stats_of(
+    api: TenantApi,
+    admitted: Admitted,
+    parameters: Parameters,
+) -> Result<String, ApiError> {
+    let request = QueryRequest::new(&api, admitted, &parameters)?;
+    let QueryRequest { engine, query, params, .. } = &request;
+    let (steps, work) = if parameters.get("start").is_some() {
+        let steps = steps_of(&parameters)?;
+        (steps, engine.range(api.source(), api.tenant(), query, steps, params))
+    } else {
+        let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
+        (Steps::instant(time), engine.instant(api.source(), api.tenant(), query, time, params))
+    };
+    request.stats(steps, work.await?.samples)
+}
+
+fn steps_of(parameters: &Parameters) -> Result<Steps, ApiError> {
     let required = |name| parameters.get(name).unwrap_or_default();
     let start = units::time("start", required("start"))?;
     let end = units::time("end", required("end"))?;
@@ -49,11 +89,7 @@ pub(crate) async fn range(
                        positive integer";
         return Err(ApiError::bad_parameter("step", problem));
     }
-    let steps = Steps { start, end, step };
-    let source = api.source();
-    let tenant = api.tenant();
-    let work = request.engine.range(source, tenant, &request.query, steps, &request.params);
-    request.respond(&api, steps, work).await
+    Ok(Steps { start, end, step })
 }
 
 /// The parameters that both handlers have in common.
@@ -114,6 +150,12 @@ impl QueryRequest {
         })
     }
 
+    /// The statistics of the query that has just run, in JSON.
+    fn stats(&self, steps: Steps, samples: SampleCounts) -> Result<String, ApiError> {
+        let stats = Stats::new(current_report(), samples, self.engine.plan(&self.query, steps)?);
+        Ok(serde_json::to_string(&stats).expect("its keys are strings"))
+    }
+
     /// Runs the query and writes its result.
     async fn respond(
         &self,
@@ -141,10 +183,7 @@ impl QueryRequest {
         infos.extend(api.options().edge_view.clone());
         let mut close = String::from("}");
         if self.has_stats {
-            let report = current_report();
-            let plan = self.engine.plan(&self.query, steps)?;
-            let stats = serde_json::to_string(&Stats::new(report, samples, plan));
-            close = format!(r#","stats":{}}}"#, stats.expect("its keys are strings"));
+            close = format!(r#","stats":{}}}"#, self.stats(steps, samples)?);
         }
         let _span = debug_span!(target: TARGET, "encode").entered();
         let fragments = json::result_fragments(value);

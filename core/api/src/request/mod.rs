@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod admit;
+mod ctl;
 pub(crate) mod envelope;
 pub(crate) mod error;
 pub(crate) mod origin;

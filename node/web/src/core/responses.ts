@@ -464,6 +464,15 @@ export type Labels = Record<string, string>;
 export type PeerKind = "service" | "database" | "queue" | "model" | "host";
 
 /**
+ * A step of a query's plan. Its operands are the following steps that are one level deeper.
+ */
+export type PlanStep = { depth: number, text: string,
+/**
+ * The number of a scan, which its read in the report has too.
+ */
+scan?: number, };
+
+/**
  * The amount of data that was read, on all cores together.
  */
 export type ReadCounts = {
@@ -535,6 +544,10 @@ export type ReadReport = {
  * The selector, with the function and the aggregation that the store computes for it.
  */
 selector: string,
+/**
+ * The number of the scan in the plan of a PromQL query.
+ */
+scan?: number,
 /**
  * What span metrics were read from: "aggregates", "label sets" or "aggregates and label sets".
  */

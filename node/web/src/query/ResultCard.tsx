@@ -52,13 +52,13 @@ export function ResultCard({ loaded }: { loaded: Loaded<Results> }) {
       )}
       {rows && <LastValues rows={rows} />}
       {reports.map(
-        (report, i) =>
-          report && (
+        (stats, i) =>
+          stats && (
             <details>
               <summary>
-                What {reports.length > 1 ? `query ${letterOf(i)}` : "the query"} read in {seconds(report.seconds)}
+                What {reports.length > 1 ? `query ${letterOf(i)}` : "the query"} read in {seconds(stats.report.seconds)}
               </summary>
-              <Report report={report} />
+              <Report {...stats} />
             </details>
           ),
       )}

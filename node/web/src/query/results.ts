@@ -1,7 +1,7 @@
 import { type Answer, type HistogramSample, type Labels, type Parameters, type RequestOptions, api } from "../core/api";
 import { seriesName } from "../core/format";
 import { selectedMatchers } from "../core/promql";
-import type { QueryReport } from "../core/responses";
+import type { PlanStep, QueryReport } from "../core/responses";
 import { notesOf, settings } from "../core/status";
 import { period } from "../core/time";
 import { region } from "../core/url";
@@ -18,7 +18,8 @@ type Series = {
 type Instant =
   { resultType: "vector" | "matrix"; result: Series[] } | { resultType: "scalar" | "string"; result: Sample };
 
-type WithStats<T> = T & { stats: { report: QueryReport } };
+type Stats = { report: QueryReport; plan: PlanStep[] };
+type WithStats<T> = T & { stats: Stats };
 /** Asks `path` for the result of one query at some times. */
 type Ask = <T>(path: string, times: Parameters) => Promise<Answer<T>>;
 
@@ -34,8 +35,8 @@ export interface Results {
   warnings: string[];
   /** The errors by the text of their query. The other queries are shown nevertheless. */
   errors: Map<string, string>;
-  /** The reports in the order of the queries. A query that has failed has none. */
-  reports: (QueryReport | undefined)[];
+  /** The reports and plans in the order of the queries. A query that has failed has none. */
+  reports: (Stats | undefined)[];
   tookMs: number;
 }
 
@@ -51,7 +52,7 @@ export async function loadResults(queries: string[], asTable: boolean, options: 
       const name = (labels: Labels) => (queries.length > 1 ? `${letterOf(i)}: ` : "") + seriesName(labels);
       async function ask<Data>(path: string, times: Parameters) {
         const answer = await api<WithStats<Data>>(path, { query, ...times, stats: "all" }, options);
-        reports[i] = answer.data.stats.report;
+        reports[i] = answer.data.stats;
         return answer;
       }
       return load(ask, name, query).catch((error) => void errors.set(query, plainMessage(error)));

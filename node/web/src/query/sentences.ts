@@ -25,9 +25,9 @@ const MIN_SHARE = 0.05;
 const list = (items: string[]) => new Intl.ListFormat("en-GB").format(items);
 export const seconds = (value: number) => millis(Number((value * 1000).toFixed(1)));
 
-/** The reads without those that found nothing at once, such as the search for stored samples of a span metric. */
+/** The scans of a plan, and the other reads unless they found nothing at once. */
 export const notableReads = ({ reads, seconds: total }: QueryReport) =>
-  reads.filter((read) => read.source || read.counts.samples > 0 || read.seconds >= MIN_SHARE * total);
+  reads.filter((read) => read.scan || read.source || read.counts.samples > 0 || read.seconds >= MIN_SHARE * total);
 
 /** "It took 1.2 s, with 900 ms for reading data and 300 ms for evaluating." */
 export function timeSentence({ seconds: total, phases }: QueryReport | ReadReport): string {

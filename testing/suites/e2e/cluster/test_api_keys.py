@@ -167,7 +167,13 @@ def grpc_routes(core, edge):
     proto = (ROOT / "proto/admin/tributary/admin/v1/admin.proto").read_text()
     for service, body in re.findall(r"^service (\w+) \{(.*?)^\}", proto, re.M | re.S):
         for name in re.findall(r"rpc (\w+)\(", body):
-            allowed = READ if name == "Explain" else OBSERVERS if re.match("Status|List|Get", name) else OPERATOR
+            allowed = (
+                READ
+                if name in ("Explain", "PlanQuery")
+                else OBSERVERS
+                if re.match("Status|List|Get", name)
+                else OPERATOR
+            )
             if service != "Admin":
                 # All but these two need a signature, a flow or a session in the message, and these calls have none.
                 allowed = ALL if name in ("Begin", "Logout") else None
@@ -225,8 +231,10 @@ def test_each_grpc_method_admits_exactly_the_credentials_that_it_should(exposed,
     with contextlib.ExitStack() as channels:
         for node, port, method, allowed in grpc_routes(*exposed.cores, *exposed.edges):
             # A rotation would end the sessions, so that method gets a message that cannot be decoded.
-            # That for Explain names the tenant.
-            message = {"RotateCa": b"\xff", "Explain": b"\n\x04shop"}.get(method.rsplit("/")[-1], b"")
+            # Those for Explain and PlanQuery name the tenant.
+            message = {"RotateCa": b"\xff", "Explain": b"\n\x04shop", "PlanQuery": b"\n\x04shop"}.get(
+                method.rsplit("/")[-1], b""
+            )
             for kind in KINDS:
                 channel = connect(node.port(port), certificates.get(kind))
                 code, _ = otlp.grpc_call_on(channel, method, message, metadata=list(headers[kind].items()))

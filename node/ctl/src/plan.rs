@@ -1,0 +1,93 @@
+//! `tributary ctl plan`. It reads a tenant's data, so it needs an API key of that tenant if the core
+//! requires API keys.
+
+use anyhow::Result;
+use clap::Args;
+use serde_json::Value;
+use tributary_admin_proto::PlanQueryRequest;
+use tributary_model::{escape_controls, rfc3339};
+use tributary_runtime::{Clock, SystemClock};
+
+use crate::client::{Output, print_json};
+use crate::rules::{TenantArgs, time_ms};
+use crate::table::size;
+
+/// The values that a read may have decoded: their fields in its counts, and their names.
+const DECODED: [(&str, &str); 6] = [
+    ("windows", "windows"),
+    ("fiveMinuteSums", "five-minute sums"),
+    ("hourSums", "hourly sums"),
+    ("minuteRollups", "minute rollups"),
+    ("hourRollups", "hourly rollups"),
+    ("samples", "stored samples"),
+];
+
+#[derive(Args)]
+pub struct PlanArgs {
+    /// The query, in PromQL
+    query: String,
+    /// Runs a range query from this time on: a duration before now, such as 6h, or a time such as
+    /// 2026-01-02T15:04:05Z [default: an instant query]
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    from: Option<i64>,
+    /// The end of the range, or the time of an instant query [default: now]
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    to: Option<i64>,
+    /// The time between two points of a range query
+    #[arg(long, value_name = "DURATION", default_value = "1m", requires = "from")]
+    step: String,
+    #[command(flatten)]
+    of: TenantArgs,
+}
+
+pub(crate) async fn run(PlanArgs { query, from, to, step, of }: PlanArgs) -> Result<()> {
+    let end = rfc3339::format(to.unwrap_or_else(|| SystemClock.now_ms()));
+    let mut parameters = vec![("query", query)];
+    match from {
+        Some(from) => {
+            parameters.extend([("start", rfc3339::format(from)), ("end", end), ("step", step)]);
+        }
+        None => parameters.push(("time", end)),
+    }
+    let parameters = parameters.into_iter().map(|(name, value)| (name.into(), value)).collect();
+    let request = of.reading(PlanQueryRequest { tenant: of.tenant.clone(), parameters })?;
+    let planned = of.admin.call(async |core| core.plan_query(request).await).await?;
+    let stats: Value = serde_json::from_str(&planned.json)?;
+    match of.admin.output {
+        Output::Json => print_json(&stats),
+        Output::Table => {
+            lines(&stats).iter().for_each(|line| println!("{}", escape_controls(line)));
+        }
+    }
+    Ok(())
+}
+
+/// Each step of the plan, and below a scan what it has read.
+fn lines(stats: &Value) -> Vec<String> {
+    let list = |of: &Value| of.as_array().cloned().unwrap_or_default();
+    let reads = list(&stats["report"]["reads"]);
+    let mut lines = Vec::new();
+    for step in list(&stats["plan"]) {
+        let indent = "  ".repeat(step["depth"].as_u64().unwrap_or(0) as usize);
+        lines.push(format!("{indent}{}", step["text"].as_str().unwrap_or_default()));
+        let is_own = |read: &&Value| read["scan"].is_number() && read["scan"] == step["scan"];
+        if let Some(read) = reads.iter().find(is_own) {
+            lines.push(format!("{indent}  > {}", summary(read)));
+            lines.extend(read["reason"].as_str().map(|reason| format!("{indent}  > {reason}")));
+        }
+    }
+    lines.push(format!("In all: {}", summary(&stats["report"])));
+    lines
+}
+
+/// The time and the counts of a read or of a whole report.
+fn summary(read: &Value) -> String {
+    let count = |field: &str| read["counts"][field].as_u64().unwrap_or(0);
+    let mut parts = vec![format!("{:.1} ms", 1000.0 * read["seconds"].as_f64().unwrap_or(0.0))];
+    parts.extend(read["source"].as_str().map(|source| format!("{} {source}", count("labelSets"))));
+    let decoded = DECODED.iter().filter(|(field, _)| count(field) > 0);
+    parts.extend(decoded.map(|(field, name)| format!("{} {name}", count(field))));
+    parts.push(format!("{} from the tables", size(count("bytes"))));
+    parts.push(format!("{} from memory", size(count("headBytes"))));
+    parts.join(", ")
+}
