@@ -1,6 +1,6 @@
 """Random queries of stored samples have the same results as in a Prometheus 3 that has the same samples.
 
-The earlier samples are in runs on the disk, and the later ones in the head. `QUERY_SEED` repeats a run.
+The earlier samples are in runs on the disk, and the later ones in the head. `QUERY_SEED` repeats a long run.
 """
 
 import math
@@ -13,13 +13,12 @@ from testing.harness import random_promql, remote_write, traffic
 from testing.harness.client import labels
 from testing.harness.peers import stores
 
-pytestmark = [pytest.mark.needs("prometheus"), pytest.mark.long(minutes=8)]
+pytestmark = pytest.mark.needs("prometheus")
 
 HOUR = 3600
 HOURS = 10
 # Prometheus refuses samples that are an hour older than its newest one.
 REQUEST_SECONDS = 1800
-QUERIES = 20_000
 
 
 @pytest.fixture(scope="module")
@@ -43,11 +42,19 @@ def sides(server, directory):
         yield server, prometheus, end
 
 
-def test_random_queries_have_the_results_of_prometheus(sides):
-    seed = int(os.environ.get("QUERY_SEED") or random.getrandbits(32))
+def test_some_random_queries(sides):
+    compare(sides, seed=1, queries=300)
+
+
+@pytest.mark.long(minutes=8)
+def test_many_random_queries(sides):
+    compare(sides, seed=int(os.environ.get("QUERY_SEED") or random.getrandbits(32)), queries=20_000)
+
+
+def compare(sides, seed, queries):
     *clients, end = sides
     draw, differences, with_results = random.Random(seed), [], 0
-    for _ in range(QUERIES):
+    for _ in range(queries):
         last, step = end - draw.randrange((HOURS - 1) * HOUR), draw.choice([0, 0, 7, 60, 300])
         times = {"start": last - 6 * step, "end": last, "step": step} if step else {"time": last}
         form = {"query": random_promql.query(draw), **times}
@@ -57,7 +64,7 @@ def test_random_queries_have_the_results_of_prometheus(sides):
             first = "error" if "error" in wrong else wrong[0]
             differences.append(f"{form}, {end - last} s ago: {first} is {ours.get(first)}, not {theirs.get(first)}")
     assert not differences, "\n".join([f"{len(differences)} queries of the seed {seed} differ:", *differences[:30]])
-    assert with_results > QUERIES / 2, "most queries must have a result"
+    assert with_results > queries / 2, "most queries must have a result"
 
 
 def points(reply):
