@@ -240,6 +240,16 @@ async fn matching_is_one_to_one_or_an_error() {
 }
 
 #[tokio::test]
+async fn matching_goes_on_after_duplicates_that_had_nothing_on_the_left() {
+    let source = source_of(&[
+        ("total", &[(60, 20.0)]),
+        (r#"part{pod="old"}"#, &[(0, 1.0), (30, STALE)]),
+        (r#"part{pod="new"}"#, &[(0, 2.0), (60, 4.0)]),
+    ]);
+    assert_eq!(rows(&source, "total / ignoring(pod) part", (0, 60, 60)).await, ["{} - 5"]);
+}
+
+#[tokio::test]
 async fn series_that_take_turns_match_one_to_one() {
     let source = source_of(&[
         ("total", &[(0, 10.0), (60, 20.0)]),

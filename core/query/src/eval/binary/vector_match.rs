@@ -66,10 +66,11 @@ impl VectorMatch {
             let mut candidates = group.right.iter().filter(|&&row| right.cell(row, step).is_some());
             let one = candidates.next();
             if let (Some(&one), Some(&other)) = (one, candidates.next()) {
-                if self.left_has_value[step] {
-                    let error = self.many_to_many(one, other);
-                    self.fail(Failure { step, on_the_left: false, row: other, error });
+                if !self.left_has_value[step] {
+                    continue;
                 }
+                let error = self.many_to_many(one, other);
+                self.fail(Failure { step, on_the_left: false, row: other, error });
                 return Ok(());
             }
             let other = one.and_then(|&row| right.float_or_histogram(row, step));
