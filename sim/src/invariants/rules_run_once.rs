@@ -29,6 +29,7 @@ const NAME: &str = "rules are evaluated once";
 pub(crate) const RULES: &str = "groups:
 - { name: second, interval: 2s, rules: [{ record: copy, expr: clock }, { alert: Tide, expr: copy % 20 < 14, for: 6s }] }
 - { name: first, interval: 2s, rules: [{ record: clock, expr: vector(time()) }] }";
+const TIDE: &str = "Tide";
 const INTERVAL_MS: i64 = 2_000;
 const PERIOD_MS: i64 = 20_000;
 const FIRING_MS: std::ops::Range<i64> = 6_000..14_000;
@@ -56,6 +57,12 @@ impl Delivered {
 
     pub(crate) fn has_received(&self, name: &str) -> bool {
         self.0.lock().iter().any(|alert| alert.name == name)
+    }
+
+    /// Whether an alert of `RULES` was received that began in the period before a time, or later.
+    pub(crate) fn has_tide_near(&self, time_ms: i64) -> bool {
+        let received = self.0.lock();
+        received.iter().any(|alert| alert.name == TIDE && alert.starts_ms > time_ms - PERIOD_MS)
     }
 
     pub(crate) fn target(&self) -> AlertmanagerTarget {
@@ -146,7 +153,7 @@ pub(crate) async fn rules_run_once(
     let mut resolved = BTreeMap::new();
     let delivered = delivered.0.lock();
     // The cluster sends alerts of its own, such as the one about a site that is cut off.
-    let tides = delivered.iter().filter(|alert| alert.name == "Tide");
+    let tides = delivered.iter().filter(|alert| alert.name == TIDE);
     for ReceivedAlert { starts_ms, ends_ms, is_resolved, .. } in tides {
         let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
         // A slow rule group leaves out timestamps. The samples rule that out only up to `to_ms`.

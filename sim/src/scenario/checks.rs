@@ -129,14 +129,16 @@ impl World {
         checked.await.expect("the cores run")
     }
 
-    /// Waits until every rule group has evaluated or skipped a time.
+    /// Waits until every rule group has evaluated or skipped a time, and has caught up. It sends no
+    /// alert before that.
     async fn await_slow_rules(&self, to_ms: i64) {
         let deadline = Instant::now() + SLOW_RULES_RECOVERY;
         let is_behind = |core: &CoreNode| {
             let groups = core.handle().rules.groups(&Tenant::system());
             groups.iter().any(|group| group.state.evaluated_ms < Some(to_ms))
         };
-        while self.cores.in_use().any(is_behind) && Instant::now() < deadline {
+        let is_silent = || !self.observed.delivered.has_tide_near(to_ms);
+        while (self.cores.in_use().any(is_behind) || is_silent()) && Instant::now() < deadline {
             sleep(Duration::from_secs(1)).await;
         }
     }
