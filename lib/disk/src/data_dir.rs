@@ -1,14 +1,16 @@
-//! The data directory of a node. One process at a time may use it, and its format version must be
-//! the one of this build.
+//! The data directory of a node. One process at a time may use it, and this build must know its
+//! format.
 
 use bytes::Bytes;
 use thiserror::Error;
 
 use crate::{Disk, DiskError, Files, Lock};
 
-/// The format of data folders and backups. A later release raises the stored number before it
-/// writes anything that this build would take for damage (decision 0096).
-pub const FORMAT: u32 = 1;
+/// The format of a new data folder, which release 0.1.0 reads too.
+const FIRST_FORMAT: u32 = 1;
+/// The format of a core's folder from format level 2 on. A release raises the stored number before
+/// it writes anything that an earlier one would take for damage (decision 0096).
+const NEWEST_FORMAT: u32 = 2;
 
 const LOCK_FILE: &str = "LOCK";
 const FORMAT_FILE: &str = "FORMAT";
@@ -18,8 +20,8 @@ pub enum DataDirError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error(
-        "the data folder has format {found:?}, and this build needs {FORMAT}: start the release that \
-         wrote it or a later one, or name another folder"
+        "the data folder has format {found:?}, and this build reads {FIRST_FORMAT} to \
+         {NEWEST_FORMAT}: start the release that wrote it or a later one, or name another folder"
     )]
     UnknownFormat { found: String },
     #[error(
@@ -55,17 +57,35 @@ impl DataDir {
             }
         }
         let lock = disk.lock(LOCK_FILE).await?;
-        match disk.read(FORMAT_FILE).await? {
-            Some(text) => {
-                let found = String::from_utf8_lossy(&text).trim().to_owned();
-                if found != FORMAT.to_string() {
-                    return Err(DataDirError::UnknownFormat { found });
-                }
-            }
-            None => disk.replace(FORMAT_FILE, Bytes::from(format!("{FORMAT}\n"))).await?,
+        match read_format(disk).await? {
+            Some(found) if found.parse().is_ok_and(is_known) => {}
+            Some(found) => return Err(DataDirError::UnknownFormat { found }),
+            None => write_format(disk, FIRST_FORMAT).await?,
         }
         Ok(DataDir { _lock: lock })
     }
+
+    /// Gives a data folder the newest format, so that earlier releases refuse it. Any other folder
+    /// stays as it is.
+    pub async fn raise_format(disk: &dyn Files) -> Result<(), DiskError> {
+        if read_format(disk).await?.is_some_and(|found| found != NEWEST_FORMAT.to_string()) {
+            write_format(disk, NEWEST_FORMAT).await?;
+        }
+        Ok(())
+    }
+}
+
+fn is_known(format: u32) -> bool {
+    (FIRST_FORMAT..=NEWEST_FORMAT).contains(&format)
+}
+
+async fn read_format(disk: &dyn Files) -> Result<Option<String>, DiskError> {
+    let text = disk.read(FORMAT_FILE).await?;
+    Ok(text.map(|text| String::from_utf8_lossy(&text).trim().to_owned()))
+}
+
+async fn write_format(disk: &dyn Files, format: u32) -> Result<(), DiskError> {
+    disk.replace(FORMAT_FILE, Bytes::from(format!("{format}\n"))).await
 }
 
 #[cfg(test)]
@@ -82,6 +102,16 @@ mod tests {
         assert!(second.to_string().contains("LOCK"), "{second}");
         drop(data_dir);
         DataDir::take(&disk).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_folder_has_the_format_of_the_first_release_until_it_is_raised() {
+        let disk = MemoryDisk::new();
+        drop(DataDir::take(&disk).await.unwrap());
+        assert_eq!(read_format(&disk).await.unwrap().as_deref(), Some("1"));
+        DataDir::raise_format(&disk).await.unwrap();
+        DataDir::take(&disk).await.unwrap();
+        assert_eq!(read_format(&disk).await.unwrap().as_deref(), Some("2"));
     }
 
     #[tokio::test]

@@ -36,7 +36,7 @@ pub mod real;
 #[cfg(all(feature = "testing", feature = "rocksdb"))]
 pub mod rig;
 
-pub use data_dir::{DataDir, DataDirError, FORMAT};
+pub use data_dir::{DataDir, DataDirError};
 pub use error::{DiskError, ErrorKind};
 
 pub type Result<T> = std::result::Result<T, DiskError>;

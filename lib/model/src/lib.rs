@@ -57,6 +57,7 @@ pub use otlp_metrics::OtlpMetrics;
 pub use sample::{Point, SeriesId, keep_first_values, points_bytes};
 pub use sample_value::{SampleExemplar, SampleValue};
 pub use signal::Signal;
+pub use spans::aggregate::CHURNING_LABELS;
 pub use spans::amount::Amount;
 pub use spans::attribute_sum::AttributeSum;
 pub use spans::delta::{Delta, SPAN_WEIGHT};

@@ -46,8 +46,9 @@ pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
     Answer, Cardinality, Completeness, Consensus, DeltaColumns, EntryContent, FieldValues,
-    GroupHistory, LayoutHistory, LogEntry, Members, Projection, ReadBudget, ReadCounters,
-    ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest, WindowVisitor,
+    GroupHistory, LayoutHistory, LogEntry, Members, Precision, Projection, ReadBudget,
+    ReadCounters, ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest,
+    WindowVisitor,
 };
 pub use shard::{DayBytes, DerivedLabels, ListedData, ListingRequest, list};
 pub use store::{Options, Store};

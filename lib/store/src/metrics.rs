@@ -41,7 +41,8 @@ metrics! {
         /// Bytes that checkpoints and compaction have written to RocksDB, before its compression.
         Counter "tributary_store_written_bytes_total" => pub written_bytes;
         /// Size of the stored data, before RocksDB compresses it. `sums` are by five minutes, hours,
-        /// days and months, and `rollups` take the place of expired `windows`.
+        /// days and months, and `rollups` take the place of expired `windows`. `operation_sums`
+        /// includes their index.
         Gauge "tributary_store_data_bytes" by "content" {
             pub label_set_windows = "label_set_windows",
             pub label_set_sums = "label_set_sums",
@@ -49,6 +50,7 @@ metrics! {
             pub aggregate_windows = "aggregate_windows",
             pub aggregate_sums = "aggregate_sums",
             pub aggregate_rollups = "aggregate_rollups",
+            pub operation_sums = "operation_sums",
             pub samples_bytes = "samples",
             pub exemplars_bytes = "exemplars",
             pub index_bytes = "index",
@@ -125,7 +127,10 @@ impl StoreMetrics {
         let [windows, sums, rollups] = match content {
             Content::Samples => return &self.samples_bytes,
             Content::Exemplars => return &self.exemplars_bytes,
-            Content::Index(_) | Content::MonthIndex => return &self.index_bytes,
+            Content::OperationSums { .. }
+            | Content::Index(SeriesKind::Operations)
+            | Content::MonthIndex(SeriesKind::Operations) => return &self.operation_sums,
+            Content::Index(_) | Content::MonthIndex(_) => return &self.index_bytes,
             Content::Deltas { kind: SeriesKind::Aggregates, .. } | Content::DaySums(_) => {
                 [&self.aggregate_windows, &self.aggregate_sums, &self.aggregate_rollups]
             }

@@ -33,6 +33,8 @@ impl Levels {
     pub const SCOPES: u32 = 2;
     /// From this level on, all cores give a counter a value between two rollups.
     pub const FILLED_ROLLUPS: u32 = 2;
+    /// From this level on, compaction writes operation sums.
+    pub const OPERATION_SUMS: u32 = 2;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

@@ -1,6 +1,7 @@
 //! All Raft groups of a core: those of the shards, through which the store proposes, and the two
 //! that every core has.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -70,6 +71,8 @@ pub struct RaftGroups {
     pub(crate) recording_loss: tokio::sync::Mutex<()>,
     /// Signals that this core has won an election, so that it tells the others at once.
     pub(super) elected: watch::Sender<()>,
+    /// Whether the cluster has format level 2, and the data folder says so.
+    pub(super) has_raised_format: AtomicBool,
     pub(super) copy_limits: Arc<CopyLimits>,
     /// The bytes that each log may keep in front of its checkpoint, whatever `log_budget` allows.
     pub(super) usual_log_bytes: u64,
@@ -93,6 +96,7 @@ impl RaftGroups {
             reporting: Default::default(),
             recording_loss: Default::default(),
             elected: watch::Sender::default(),
+            has_raised_format: AtomicBool::new(false),
             copy_limits: Arc::new(CopyLimits::new(node.options.copy_bytes_per_second)),
             usual_log_bytes: options.usual_log_bytes(),
             log_budget: LogBudget::new(options.log.max_bytes),
@@ -321,6 +325,10 @@ impl Consensus for RaftGroups {
 
     async fn await_skipped(&self, shard: ShardId, entry: EntryId) {
         self.node.await_membership(|membership| has_skipped(membership, shard, entry)).await;
+    }
+
+    fn allows_operation_sums(&self) -> bool {
+        self.has_raised_format.load(Ordering::Relaxed)
     }
 
     fn watermark_delay(&self) -> Duration {

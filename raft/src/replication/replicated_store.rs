@@ -1,15 +1,18 @@
 //! A store together with the Raft groups of its core: how both open, run and stop.
 
+use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use tokio::time::sleep;
 use tracing::warn;
-use tributary_disk::Disk;
+use tributary_disk::{DataDir, Disk};
 use tributary_metadata::{ClusterMetadata, Content, Membership, Placement};
 use tributary_proto::ShardId;
+use tributary_proto::link::Levels;
 use tributary_runtime::{Clock, ClusterClock, Shutdown, TaskGroup};
 use tributary_store::{Options, ReplicaState, Store, StoreHandle};
 use tributary_wal::streams::{StreamError, StreamsHandle};
@@ -26,8 +29,10 @@ use crate::replication::raft_groups::RaftGroups;
 use crate::replication::runner::{Runner, STOP_TIMEOUT};
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+const FORMAT_BACKOFF: Duration = Duration::from_secs(60);
 
 pub struct ReplicatedStore {
+    disk: Arc<dyn Disk>,
     store: Store,
     handle: StoreHandle,
     groups: Arc<RaftGroups>,
@@ -72,7 +77,7 @@ impl ReplicatedStore {
                 Vec::new()
             };
             let (store, handle, log, shards) =
-                Store::open(disk, options, groups.clone(), &to_create).await?;
+                Store::open(disk.clone(), options, groups.clone(), &to_create).await?;
             release_leftovers(&handle).await;
             let shards = groups.replicas.get_or_init(|| shards.into_iter().map(Arc::new).collect());
             let mut replicas: Vec<_> = shards.iter().cloned().map(LocalReplica::Shard).collect();
@@ -93,6 +98,7 @@ impl ReplicatedStore {
                 }
             }
             let replicated = ReplicatedStore {
+                disk,
                 store,
                 handle: handle.clone(),
                 groups,
@@ -139,7 +145,7 @@ impl ReplicatedStore {
     /// Runs until a shutdown is requested. Returns when other cores lead, and all data is written.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let ReplicatedStore { store, handle, groups, replicas, first_state, .. } = self;
+            let ReplicatedStore { disk, store, handle, groups, replicas, first_state, .. } = self;
             let mut tasks = TaskGroup::default();
             tasks.spawn("the owner of the shards", |stop| store.run(stop));
             let replicate = Box::pin(async {
@@ -159,6 +165,7 @@ impl ReplicatedStore {
                     () = groups.node.follow_memberships() => {}
                     () = groups.send_heartbeats() => {}
                     () = Box::pin(groups.check_self(&handle)) => {}
+                    () = raise_format(&groups, &*disk) => {}
                     () = replicate => {}
                 }
                 Ok(())
@@ -166,6 +173,18 @@ impl ReplicatedStore {
             tasks.supervise(run).await;
         })
     }
+}
+
+/// Waits for format level 2, closes the data folder to earlier releases, and then lets the shards
+/// write what those would take for damage (decision 0096). It never returns.
+async fn raise_format(groups: &RaftGroups, disk: &dyn Disk) {
+    groups.node.await_membership(|membership| membership.level >= Levels::OPERATION_SUMS).await;
+    while let Err(error) = DataDir::raise_format(disk).await {
+        warn!(%error, "the format of the data folder cannot be raised; will retry");
+        sleep(FORMAT_BACKOFF).await;
+    }
+    groups.has_raised_format.store(true, Ordering::Relaxed);
+    pending().await
 }
 
 /// Gives the empty replicas of a new cluster their members. Every later replica is a copy.

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_access::Cipher;
-use tributary_disk::FORMAT;
 use tributary_runtime::{Backoff, Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
 
@@ -27,6 +26,10 @@ use super::restore_record::{NextBackup, RestoreRecord};
 use crate::error::{BackupError, Result, unless_damaged};
 
 const MARKER: &str = "backup.json";
+
+/// The format of the objects. What the tables and the log may contain depends on the format level in
+/// the backup's cluster metadata, which a restore checks too.
+const FORMAT: u32 = 1;
 
 /// The largest object that is read, in bytes. A table has some 16 MiB, and a log object at most as
 /// much as the largest entries.

@@ -3,18 +3,10 @@
 //! A series of deltas ends an hour after its last span, so that replaced versions leave the graphs
 //! and `absent` becomes true. A sum that is tested for being low goes on with 0 for a week instead.
 
+use tributary_model::CHURNING_LABELS;
+
 use super::{Arithmetic, BinaryOp, Comparison, Op, Plan, RangeFunction, Scan, SetOp};
 use crate::source::{AggregateOp, Aggregation, Grouping};
-
-/// A sum by one of these labels ends as its series do, since their values come and go.
-const CHURNING_LABELS: [&str; 6] = [
-    "span_name",
-    "service_version",
-    "instance",
-    "service_instance_id",
-    "k8s_pod_name",
-    "host_name",
-];
 
 /// What happens to the result of an operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,8 +74,10 @@ fn is_present_rate(program: &[Op], scans: &[Scan]) -> bool {
     scans[id.0].is_rate() && scans[id.0].offset == 0
 }
 
+/// A sum by a label whose values come and go ends as its series do.
 fn is_lasting_sum(Aggregation { op, grouping }: &Aggregation) -> bool {
     *op == AggregateOp::Sum
         && matches!(grouping, Grouping::By(_))
+        && !grouping.keeps("span_name")
         && !CHURNING_LABELS.iter().any(|label| grouping.keeps(label))
 }

@@ -25,6 +25,18 @@ const KEPT_LABELS: [&str; 7] = [
     "k8s_namespace_name",
 ];
 
+/// The labels whose values change with each deployment. Stored operation sums lack them, so no label
+/// may ever be removed from this list (decision 0117).
+pub const CHURNING_LABELS: [&str; 7] = [
+    "service_version",
+    "instance",
+    "service_instance_id",
+    "k8s_pod_name",
+    "k8s_pod_uid",
+    "container_id",
+    "host_name",
+];
+
 impl Family {
     /// The family that has the aggregates of this family's groups.
     pub fn aggregate(&self) -> Option<Family> {
@@ -46,7 +58,7 @@ impl Family {
 
     /// Whether this family of aggregates keeps the dimension that has this attribute name.
     pub fn keeps_dimension(&self, attribute: &str) -> bool {
-        self.kept_labels().iter().any(|label| attribute.chars().map(label_char).eq(label.chars()))
+        has_label_among(attribute, self.kept_labels())
     }
 
     fn kept_labels(&self) -> &'static [&'static str] {
@@ -73,6 +85,13 @@ impl Group {
             dimensions,
             external: self.external.clone(),
         })
+    }
+
+    /// This group without the dimensions that become [`CHURNING_LABELS`].
+    #[must_use]
+    pub fn without_churning_labels(mut self) -> Group {
+        self.dimensions.retain(|name| !has_label_among(name, &CHURNING_LABELS));
+        self
     }
 
     /// Writes the encoded [aggregate](Group::aggregate) of an encoded group, without allocating.
@@ -143,6 +162,10 @@ impl DeltaSet {
         });
         self
     }
+}
+
+fn has_label_among(attribute: &str, labels: &[&str]) -> bool {
+    labels.iter().any(|label| attribute.chars().map(label_char).eq(label.chars()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Span metrics: groups, windows, deltas and exemplars, and the names under which they are read.
 
-mod aggregate;
+pub(crate) mod aggregate;
 pub(crate) mod amount;
 pub(crate) mod attribute_sum;
 pub(crate) mod delta;

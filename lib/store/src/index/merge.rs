@@ -57,6 +57,12 @@ pub(crate) fn merge<R: AsRef<[u8]>>(parts: &[Vec<R>]) -> Result<Vec<Vec<u8>>, Da
     Ok(builder.finish())
 }
 
+/// Returns the id and the encoded definition of each series in a part, which is given by all of its
+/// rows.
+pub(crate) fn all_members<R: AsRef<[u8]>>(rows: &[R]) -> Result<Vec<(u128, &[u8])>, Damaged> {
+    Ok(DecodedPart::decode(rows)?.members)
+}
+
 /// Moves the values of a field to the builder, if it has any.
 fn push_field(field: &str, values: &mut Vec<(String, Vec<u32>)>, builder: &mut TermRowBuilder<'_>) {
     if !values.is_empty() {

@@ -39,7 +39,7 @@ pub(crate) use build::build;
 pub(crate) use directory::{Directory, Field as IndexField};
 pub(crate) use largest::largest;
 pub(crate) use members::{Member, MemberRow, decode as decode_members};
-pub(crate) use merge::merge;
+pub(crate) use merge::{all_members, merge};
 pub(crate) use row::MISSING;
 pub(crate) use search::{Condition, MatchedOrdinals, Search};
 pub(crate) use term_rows::TermRow;

@@ -18,11 +18,17 @@ pub(crate) enum Content {
     Exemplars,
     /// The labels of all that has data on a day, and their inverted index.
     Index(SeriesKind),
-    /// A copy of the aggregates' index for all days of a month, which serves long ranges.
-    MonthIndex,
+    /// The index for all days of a month, which serves long ranges. That of the aggregates is a
+    /// copy, and that of the operation sums replaces its days.
+    MonthIndex(SeriesKind),
     /// The sum of each aggregate over a day at full resolution, which also serves long ranges. It
     /// is a copy of what the day's runs have, and holds until a later checkpoint adds to that day.
     DaySums(LayoutId),
+    /// The daily sums of label sets without their churning labels, for one day or a whole month.
+    OperationSums {
+        layout: LayoutId,
+        is_month: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +38,8 @@ pub(crate) enum SeriesKind {
     /// Stored series.
     Series = 2,
     Aggregates = 3,
+    /// The groups of [`Content::OperationSums`], which only compaction makes.
+    Operations = 4,
 }
 
 /// The values of a run, or their sums by an interval. The finest is first.
@@ -56,6 +64,9 @@ const EXEMPLARS: u8 = 3;
 const INDEX: u8 = 4;
 const MONTH_INDEX: u8 = 5;
 const DAY_SUMS: u8 = 6;
+/// These two tags and [`SeriesKind::Operations`] need format level 2.
+const OPERATION_SUMS: u8 = 7;
+const OPERATION_MONTH_INDEX: u8 = 8;
 /// Takes the place of a tier's tag.
 const EXPIRED: u8 = u8::MAX;
 
@@ -68,8 +79,11 @@ impl Content {
             | Content::Exemplars => EIGHT_HOURS,
             Content::Deltas { tier: Some(Tier::Minutes), .. }
             | Content::Index(_)
-            | Content::DaySums(_) => DAY,
-            Content::Deltas { .. } | Content::MonthIndex => TimePartition::Month,
+            | Content::DaySums(_)
+            | Content::OperationSums { is_month: false, .. } => DAY,
+            Content::Deltas { .. } | Content::MonthIndex(_) | Content::OperationSums { .. } => {
+                TimePartition::Month
+            }
         }
     }
 
@@ -98,24 +112,36 @@ impl Content {
             Content::DaySums(_) => cutoffs.gone_ms(Tier::Raw),
             Content::Samples => cutoffs.samples_ms,
             Content::Exemplars => cutoffs.exemplars_ms,
-            Content::Index(kind) => kind.expired_ms(cutoffs),
-            Content::MonthIndex => SeriesKind::Aggregates.expired_ms(cutoffs),
+            Content::Index(kind) | Content::MonthIndex(kind) => kind.expired_ms(cutoffs),
+            Content::OperationSums { .. } => SeriesKind::Operations.expired_ms(cutoffs),
         }
     }
 
     pub(crate) fn is_index(self) -> bool {
-        matches!(self, Content::Index(_) | Content::MonthIndex)
+        matches!(self, Content::Index(_) | Content::MonthIndex(_))
     }
 
     /// Whether its runs stand beside those that they were made of.
     pub(crate) fn is_copy(self) -> bool {
-        matches!(self, Content::MonthIndex | Content::DaySums(_))
+        matches!(self, Content::MonthIndex(SeriesKind::Aggregates) | Content::DaySums(_))
+    }
+
+    /// Whether it has operation sums or their index.
+    pub(crate) fn is_of_operations(self) -> bool {
+        matches!(
+            self,
+            Content::OperationSums { .. }
+                | Content::Index(SeriesKind::Operations)
+                | Content::MonthIndex(SeriesKind::Operations)
+        )
     }
 
     /// The layout of its deltas, if it has any.
     pub(crate) fn layout(self) -> Option<LayoutId> {
         match self {
-            Content::Deltas { layout, .. } | Content::DaySums(layout) => Some(layout),
+            Content::Deltas { layout, .. }
+            | Content::DaySums(layout)
+            | Content::OperationSums { layout, .. } => Some(layout),
             _ => None,
         }
     }
@@ -143,7 +169,12 @@ impl Content {
             Content::Samples => w.u8(SAMPLES),
             Content::Exemplars => w.u8(EXEMPLARS),
             Content::Index(kind) => w.raw(&[INDEX, kind as u8]),
-            Content::MonthIndex => w.u8(MONTH_INDEX),
+            Content::MonthIndex(SeriesKind::Operations) => w.u8(OPERATION_MONTH_INDEX),
+            Content::MonthIndex(_) => w.u8(MONTH_INDEX),
+            Content::OperationSums { layout, is_month } => {
+                w.raw(&[OPERATION_SUMS, is_month.into()]);
+                w.fixed(layout.0.to_le_bytes());
+            }
             Content::DaySums(layout) => {
                 w.u8(DAY_SUMS);
                 w.fixed(layout.0.to_le_bytes());
@@ -164,7 +195,12 @@ impl Content {
             SAMPLES => Content::Samples,
             EXEMPLARS => Content::Exemplars,
             INDEX => Content::Index(SeriesKind::decode(r)?),
-            MONTH_INDEX => Content::MonthIndex,
+            MONTH_INDEX => Content::MonthIndex(SeriesKind::Aggregates),
+            OPERATION_MONTH_INDEX => Content::MonthIndex(SeriesKind::Operations),
+            OPERATION_SUMS => Content::OperationSums {
+                is_month: r.u8()? > 0,
+                layout: LayoutId(u64::from_le_bytes(r.fixed()?)),
+            },
             DAY_SUMS => Content::DaySums(LayoutId(u64::from_le_bytes(r.fixed()?))),
             _ => return Err(DecodeError::Bad("run: content")),
         })
@@ -172,25 +208,37 @@ impl Content {
 }
 
 impl SeriesKind {
-    pub(crate) const ALL: [SeriesKind; 3] =
+    /// The kinds that checkpoints write.
+    pub(crate) const RECEIVED: [SeriesKind; 3] =
         [SeriesKind::Groups, SeriesKind::Series, SeriesKind::Aggregates];
 
+    /// The id of an operation sum is that of its labels, with this bit set. No family has it.
+    pub(crate) const OPERATION_BIT: u128 = 1 << 127;
+
     pub(crate) fn for_group(id: GroupId) -> Self {
-        if id.is_aggregate() { SeriesKind::Aggregates } else { SeriesKind::Groups }
+        if id.0 & Self::OPERATION_BIT != 0 {
+            SeriesKind::Operations
+        } else if id.is_aggregate() {
+            SeriesKind::Aggregates
+        } else {
+            SeriesKind::Groups
+        }
     }
 
     /// The time up to which the data of this kind has expired.
     pub(crate) fn expired_ms(self, cutoffs: RetentionCutoffs) -> i64 {
         match self {
-            SeriesKind::Groups | SeriesKind::Aggregates => cutoffs.hours_ms,
+            SeriesKind::Groups | SeriesKind::Aggregates | SeriesKind::Operations => {
+                cutoffs.hours_ms
+            }
             SeriesKind::Series => cutoffs.samples_ms,
         }
     }
 
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let tag = r.u8()?;
-        let kind = SeriesKind::ALL.into_iter().find(|kind| *kind as u8 == tag);
-        kind.ok_or(DecodeError::Bad("run: kind"))
+        let mut all = SeriesKind::RECEIVED.into_iter().chain([SeriesKind::Operations]);
+        all.find(|kind| *kind as u8 == tag).ok_or(DecodeError::Bad("run: kind"))
     }
 }
 

@@ -134,7 +134,8 @@ impl Run {
     /// `windows` is the number of those in its values.
     pub(crate) fn needs(&self, stream: Stream, windows: u64) -> bool {
         let Content::Deltas { kind, tier, .. } = self.content else {
-            let is_of_days = matches!(self.content, Content::DaySums(_));
+            let is_of_days =
+                matches!(self.content, Content::DaySums(_) | Content::OperationSums { .. });
             return stream == if is_of_days { Stream::Days } else { Stream::Values };
         };
         let is_dense = |windows_per_hour: u64| {

@@ -57,6 +57,7 @@ pub use read::delta_columns::DeltaColumns;
 pub use read::history::{GroupHistory, LayoutHistory, Projection};
 pub use read::listing::list;
 pub use read::listing::request::{DerivedLabels, ListedData, ListingRequest};
+pub use read::operation_sums::Precision;
 pub use read::sizes::DayBytes;
 pub use read::windows::{WindowRequest, WindowVisitor};
 pub(crate) use storage::place::Place;

@@ -9,6 +9,7 @@ mod failed_disk;
 mod flipped_bits;
 mod histories;
 mod moves;
+mod operation_sums;
 mod refused_start;
 mod scrub;
 mod support;

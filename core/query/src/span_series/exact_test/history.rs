@@ -2,6 +2,7 @@
 //! the oracle.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -133,6 +134,23 @@ pub(super) fn long_histories() -> impl Strategy<Value = History> {
             idle_s: HOUR_S,
         },
     )
+}
+
+/// Histories of two weeks around the end of a month, which get operation sums. Many spans and
+/// deletes lie near midnight.
+pub(super) fn daily_histories() -> impl Strategy<Value = History> {
+    let time_s = |days: Range<i64>| {
+        let of_day = prop_oneof![select(vec![0, 10, -10, -1800, 1800, -HOUR_S]), 0..DAY_S];
+        (days, of_day).prop_map(|(day, seconds)| day * DAY_S + seconds)
+    };
+    let run = (time_s(-7..5), 1..12i64, select(vec![10, 7 * HOUR_S, DAY_S, DAY_S, 2 * DAY_S]));
+    // Each delete has to reach `DAY_BEFORE_S` or `MUCH_LATER_S`.
+    let deleted = (time_s(-9..2), time_s(0..9));
+    let deleted = deleted.prop_map(|(from_s, to_s)| (from_s, (to_s - from_s).max(1800)));
+    events(run, deleted).prop_map(|mut events| {
+        events.insert(events.len() * 2 / 3, Event::Compact);
+        History { events, expires: false, complete_to_s: 30 * DAY_S, idle_s: HOUR_S }
+    })
 }
 
 /// `run` gives the fields of a [`Run`], and `deleted` the start and the length of a deleted range.

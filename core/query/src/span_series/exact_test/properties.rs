@@ -2,8 +2,8 @@
 
 use proptest::prelude::*;
 
-use super::history::{History, long_histories, short_histories};
-use super::question::{Question, dashboard_times, questions, short_times};
+use super::history::{History, daily_histories, long_histories, short_histories};
+use super::question::{Question, daily_questions, dashboard_times, questions, short_times};
 use super::{HalfElsewhere, MIDNIGHT_MS, ask, ask_engine, expected, like_prometheus, matrix};
 use crate::{Engine, Optimization, Options, QueryResult};
 
@@ -34,6 +34,14 @@ proptest! {
     fn every_way_gives_the_exact_answer_over_days(
         history in long_histories(),
         questions in prop::collection::vec(questions(dashboard_times()), 8),
+    ) {
+        run(check_every_way(&history, &questions))?;
+    }
+
+    #[test]
+    fn operation_sums_give_the_exact_answer(
+        history in daily_histories(),
+        questions in prop::collection::vec(daily_questions(), 6),
     ) {
         run(check_every_way(&history, &questions))?;
     }

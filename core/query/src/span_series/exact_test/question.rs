@@ -129,6 +129,26 @@ pub(super) fn dashboard_times() -> impl Strategy<Value = Times> {
     )
 }
 
+/// Sums by operation whose steps are whole days, and mostly end at midnight.
+pub(super) fn daily_questions() -> impl Strategy<Value = Question> {
+    let shift_s = select(vec![0i64, 0, 0, 0, 47]);
+    let days = select(vec![(1i64, 1i64), (1, 1), (1, 2), (2, 1), (5, 5)]);
+    let times =
+        (-7..-2i64, shift_s, 2..12i64, days).prop_map(|(day, shift_s, more_steps, days)| {
+            let [start_s, step_s, range_s] = [day, days.0, days.1].map(|days| days * DAY_S);
+            Times {
+                start_s: start_s + shift_s,
+                more_steps,
+                step_s,
+                range_s,
+                offset_s: 0,
+                is_fixed: false,
+            }
+        });
+    let by = select(vec![&["span_name"][..], &["span_name", "region", "service_name"]]);
+    (questions(times), by).prop_map(|(any, by)| Question { operator: Operator::Sum, by, ..any })
+}
+
 pub(super) fn questions(times: impl Strategy<Value = Times>) -> impl Strategy<Value = Question> {
     use Measure::{Buckets, Calls, Count, NativeCount, NativeSum, Quantile, Seen, Sum, Tokens};
     let family = prop_oneof![
@@ -164,10 +184,10 @@ impl Question {
         self.query_with("")
     }
 
-    /// The query with a further matcher that accepts all label sets, but that no aggregate can
-    /// answer.
+    /// The query with a further matcher that accepts all label sets, but that no aggregate and no
+    /// operation sum can answer.
     pub(super) fn query_of_label_sets(&self) -> String {
-        self.query_with(r#"span_name!="never""#)
+        self.query_with(r#"service_version!="never""#)
     }
 
     /// The query's aggregation of the counters themselves, if they are floats.

@@ -164,7 +164,8 @@ impl Job {
     }
 
     async fn find_in(self: Arc<Self>, searched: Range<usize>) -> Result<Members, SourceError> {
-        Members::find(self.request(), &self.periods(), &self.views, searched).await
+        let cuts_ms = &self.needed.cuts_ms;
+        Members::find(self.request(), &self.periods(), cuts_ms, &self.views, searched).await
     }
 
     async fn read_unit<T: Send>(

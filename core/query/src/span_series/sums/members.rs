@@ -5,10 +5,11 @@ use std::ops::Range;
 use futures::future::try_join_all;
 use tributary_model::{Family, GroupId, Labels, METRIC_NAME, NativeHistogram};
 use tributary_runtime::DAY_MS;
-use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, TimeRange, View};
+use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, Precision, TimeRange, View};
 
 use super::deleted::Periods;
 use super::output_index::{GroupFields, OutputIndex, Outputs};
+use super::planner::allows_operation_sums;
 use super::request::{Origin, SumsRequest, Target};
 use crate::source::{SourceError, TimeMs};
 use crate::span_series::requested_series::RequestedSeries;
@@ -46,6 +47,7 @@ struct Search<'a> {
     request: &'a SumsRequest,
     requested: &'a RequestedSeries<'a>,
     periods: &'a Periods<'a>,
+    precision: Precision<'a>,
     /// The family of the aggregates, if they are read.
     aggregates: Option<Family>,
     /// The matchers for the aggregates, and the selector for label sets.
@@ -58,13 +60,14 @@ impl Members {
     pub(super) async fn find(
         request: &SumsRequest,
         periods: &Periods<'_>,
+        cuts_ms: &[TimeMs],
         views: &[View],
         searched: Range<usize>,
     ) -> Result<Self, SourceError> {
         let mut found = Members { first_view: searched.start, ..Members::default() };
         let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
         let touched = touched_services(request, periods);
-        let search = Search::new(request, &requested, periods, touched.as_ref());
+        let search = Search::new(request, &requested, periods, cuts_ms, touched.as_ref());
         let named = request.keeps_name().then(|| request.metric());
         let mut index =
             OutputIndex::new(&request.reading.naming, &requested, request.grouping(), named);
@@ -107,7 +110,7 @@ impl Members {
         &mut self,
         search: &Search<'_>,
         view: usize,
-        groups: &EncodedGroups,
+        (part, groups): &(TimeRange, EncodedGroups),
         index: &mut OutputIndex<'_>,
     ) -> Result<(), SourceError> {
         let needs_labels = !index.has_one_output()
@@ -116,7 +119,7 @@ impl Members {
         let mut group = GroupFields::default();
         for ((id, encoded), lifetime) in groups.iter().zip(groups.lifetimes()) {
             if !needs_labels && let Some(&Member { output, .. }) = self.members.last() {
-                let time = search.time_of(search.periods.all(), *lifetime);
+                let time = search.time_of(search.periods.all(), *part, *lifetime);
                 self.push(output as usize, view, time, id);
                 continue;
             }
@@ -131,7 +134,7 @@ impl Members {
                 && let Some(output) = index.output(&group, &mut self.outputs)
             {
                 for periods in periods {
-                    self.push(output, view, search.time_of(periods, *lifetime), id);
+                    self.push(output, view, search.time_of(periods, *part, *lifetime), id);
                 }
             }
         }
@@ -170,6 +173,7 @@ impl<'a> Search<'a> {
         request: &'a SumsRequest,
         requested: &'a RequestedSeries<'a>,
         periods: &'a Periods<'a>,
+        cuts_ms: &'a [TimeMs],
         touched: Option<&'a Matcher>,
     ) -> Self {
         let aggregates = match request.origin {
@@ -182,35 +186,38 @@ impl<'a> Search<'a> {
         matchers.retain(|matcher| !matcher.matches_all());
         matchers.extend(touched);
         let label_set_selector = GroupSelector::new(&matchers, &request.reading.naming);
-        Search { request, requested, periods, aggregates, aggregate_matchers, label_set_selector }
+        let precision = Precision { cuts_ms, idle_ms: request.reading.idle_ms };
+        Search {
+            request,
+            requested,
+            periods,
+            precision,
+            aggregates,
+            aggregate_matchers,
+            label_set_selector,
+        }
     }
 
-    /// The groups of a shard that may match.
-    async fn groups(&self, view: &View) -> tributary_disk::Result<Vec<EncodedGroups>> {
-        let tenant = &self.request.aggregate.tenant;
-        let naming = &self.request.reading.naming;
+    /// The groups of a shard that may match, in lists with the time for which they are read.
+    async fn groups(&self, view: &View) -> tributary_disk::Result<Vec<(TimeRange, EncodedGroups)>> {
+        let Search { request, aggregate_matchers: matchers, label_set_selector: selector, .. } =
+            self;
+        let tenant = &request.aggregate.tenant;
         let whole = self.periods.time_of(self.periods.all());
         let mut label_set_range = Some(whole);
         let mut found = Vec::new();
         if let Some(family) = &self.aggregates {
+            let naming = &request.reading.naming;
             let range = (whole.from_ms, whole.to_ms);
-            found.push(
-                view.find_encoded_aggregates(
-                    tenant,
-                    family,
-                    &self.aggregate_matchers,
-                    naming,
-                    range,
-                )
-                .await?,
-            );
+            let aggregates = view.find_encoded_aggregates(tenant, family, matchers, naming, range);
+            found.push((whole, aggregates.await?));
             label_set_range = self.periods.touched_time();
+        } else if allows_operation_sums(request) {
+            return view.find_operations(tenant, selector, whole, self.precision).await;
         }
         if let Some(TimeRange { from_ms, to_ms }) = label_set_range {
-            found.push(
-                view.find_encoded_groups(tenant, &self.label_set_selector, (from_ms, to_ms))
-                    .await?,
-            );
+            found
+                .push((whole, view.find_encoded_groups(tenant, selector, (from_ms, to_ms)).await?));
         }
         Ok(found)
     }
@@ -232,8 +239,8 @@ impl<'a> Search<'a> {
 
     /// The part of some periods in which a group is read. After a year of daily deployments, most
     /// groups have lived for a day or two, and must not be looked up on all the other days.
-    fn time_of(&self, periods: Range<usize>, lifetime: TimeRange) -> TimeRange {
-        let whole = self.periods.time_of(periods);
+    fn time_of(&self, periods: Range<usize>, part: TimeRange, lifetime: TimeRange) -> TimeRange {
+        let whole = self.periods.time_of(periods).intersection(part);
         let length_ms = |range: TimeRange| range.to_ms.abs_diff(range.from_ms);
         let rounded = rounded(lifetime);
         // The value of a counter includes all its earlier windows in any case.

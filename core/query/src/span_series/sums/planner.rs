@@ -1,9 +1,9 @@
-//! Decides whether the aggregates by service can answer a request (decision 0075).
+//! Decides whether the aggregates by service (decision 0075) or operation sums can answer a request.
 
 use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
-use tributary_model::{Family, Field, METRIC_NAME, Naming};
+use tributary_model::{CHURNING_LABELS, Family, Field, METRIC_NAME, Naming};
 use tributary_store::{Matcher, TimeRange, View};
 
 use super::reason::NeedsLabelSets;
@@ -16,18 +16,7 @@ use crate::span_series::store_error;
 pub(super) fn doubtful_labels(request: &SumsRequest) -> Result<BTreeSet<&str>, NeedsLabelSets> {
     let family = request.named().and_then(|(family, _)| family.aggregate());
     let family = family.ok_or(NeedsLabelSets::NoAggregates)?;
-    let aggregate = &request.aggregate;
-    let grouped = match &aggregate.aggregation {
-        Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(labels) })
-            if !aggregate.function.is_latest() =>
-        {
-            labels
-        }
-        _ => return Err(NeedsLabelSets::OtherFunction),
-    };
-    let matched = aggregate.matchers.iter().filter(|matcher| !matcher.matches_all());
-    let mut labels = BTreeSet::from_iter(matched.map(Matcher::name));
-    labels.extend(grouped.iter().map(String::as_str));
+    let mut labels = needed_labels(request).ok_or(NeedsLabelSets::OtherFunction)?;
     let naming = &request.reading.naming;
     // A label that was renamed because of a conflict may hold any field.
     let is_lacking =
@@ -37,6 +26,24 @@ pub(super) fn doubtful_labels(request: &SumsRequest) -> Result<BTreeSet<&str>, N
     }
     labels.retain(|label| !is_certain(label, &family, naming));
     Ok(labels)
+}
+
+/// Whether operation sums can take the place of label sets (decision 0117).
+pub(super) fn allows_operation_sums(request: &SumsRequest) -> bool {
+    let is_kept = |label| !CHURNING_LABELS.contains(&label) && !Naming::is_exported_label(label);
+    request.named().is_some_and(|(family, _)| !family.is_volatile())
+        && needed_labels(request).is_some_and(|labels| labels.into_iter().all(is_kept))
+}
+
+/// The labels by which a request filters or groups. `None` unless it is a `sum by` of windows.
+fn needed_labels(SumsRequest { aggregate, .. }: &SumsRequest) -> Option<BTreeSet<&str>> {
+    let Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(grouped) }) =
+        aggregate.aggregation.as_ref().filter(|_| !aggregate.function.is_latest())
+    else {
+        return None;
+    };
+    let matched = aggregate.matchers.iter().filter(|matcher| !matcher.matches_all());
+    Some(matched.map(Matcher::name).chain(grouped.iter().map(String::as_str)).collect())
 }
 
 /// Returns a label of the request that some groups of these shards have as a dimension, and the

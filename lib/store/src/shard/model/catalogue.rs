@@ -10,6 +10,7 @@ use tributary_model::Tenant;
 use crate::delete::TimeRange;
 use crate::family::Day;
 use crate::run::{Content, Run, SeriesKind, Slice, Stream};
+use crate::shard::model::tombstones::TombstoneSet;
 
 /// A copy shares the lists that it does not change. Each list is sorted by period, and within a
 /// period by age.
@@ -91,12 +92,12 @@ impl Catalogue {
         days: &RangeInclusive<Day>,
     ) -> Vec<&Run> {
         let mut parts = Vec::from_iter(self.parts_of(tenant, kind, days));
-        if kind == SeriesKind::Aggregates {
-            let range = range_of(days);
-            let months = overlapping(self.runs(tenant, Content::MonthIndex), range).iter();
-            for month in months.filter(|month| range.intersection(month.period()) == month.period())
-            {
-                let period = month.period();
+        let range = range_of(days);
+        for month in overlapping(self.runs(tenant, Content::MonthIndex(kind)), range) {
+            let period = month.period();
+            if !month.content.is_copy() {
+                parts.push(month);
+            } else if range.intersection(period) == period {
                 parts.retain(|part| {
                     part.last_checkpoint > month.last_checkpoint
                         || !period.contains(part.start_ms.saturating_add(1))
@@ -105,6 +106,36 @@ impl Catalogue {
             }
         }
         parts
+    }
+
+    /// The runs with deltas of label sets that may have windows in a range.
+    pub(crate) fn label_set_runs(
+        &self,
+        tenant: &Tenant,
+        range: TimeRange,
+    ) -> impl Iterator<Item = &Run> {
+        let is_of_label_sets = |runs: &&[Run]| {
+            matches!(runs[0].content, Content::Deltas { kind: SeriesKind::Groups, .. })
+        };
+        let lists = self.for_tenant(tenant).filter(is_of_label_sets);
+        let runs = lists.flat_map(move |runs| overlapping(runs, range));
+        runs.filter(move |run| !run.extent().intersection(range).is_empty())
+    }
+
+    /// The lowest version that operation sums need in order to equal the label sets in a range:
+    /// the last checkpoint that has added to these or deleted from them.
+    pub(crate) fn last_change(
+        &self,
+        tenant: &Tenant,
+        range: TimeRange,
+        deletes: &TombstoneSet,
+    ) -> u64 {
+        let added = self.label_set_runs(tenant, range).map(|run| run.last_checkpoint);
+        let deleted = deletes
+            .of_groups(tenant)
+            .filter(|tombstone| !tombstone.delete.range.intersection(range).is_empty())
+            .map(|tombstone| tombstone.commit.unwrap_or(u64::MAX));
+        added.chain(deleted).max().unwrap_or_default()
     }
 
     /// The last checkpoint that wrote a part of the tenant's index.
@@ -121,9 +152,9 @@ impl Catalogue {
         later
     }
 
-    /// All parts of a tenant's index, without those for whole months.
+    /// All parts of a tenant's index, without those for whole months and for operation sums.
     pub(crate) fn day_parts(&self, tenant: &Tenant) -> impl Iterator<Item = &Run> {
-        SeriesKind::ALL.into_iter().flat_map(|kind| self.runs(tenant, Content::Index(kind)))
+        SeriesKind::RECEIVED.into_iter().flat_map(|kind| self.runs(tenant, Content::Index(kind)))
     }
 }
 

@@ -108,12 +108,16 @@ impl TombstoneSet {
         self.all.iter().rev().any(|tombstone| first < tombstone.at && tombstone.at <= second)
     }
 
+    /// The deletes that clients have requested, and that match a group of a tenant.
+    pub(crate) fn of_groups(&self, tenant: &Tenant) -> impl Iterator<Item = &Tombstone> {
+        let matching = self.matching.iter().map(|index| &self.all[*index]);
+        let requested = matching.filter(|tombstone| !tombstone.is_expired_series);
+        requested.filter(move |one| one.delete.tenant == *tenant && !one.delete.groups.is_empty())
+    }
+
     /// The ranges in which windows of any group of a tenant were deleted.
     pub(crate) fn ranges_of_groups(&self, tenant: &Tenant) -> Vec<TimeRange> {
-        let requested = self.all.iter().filter(|tombstone| !tombstone.is_expired_series);
-        let deletes = requested.map(|tombstone| &tombstone.delete);
-        let of_groups = deletes.filter(|one| one.tenant == *tenant && !one.groups.is_empty());
-        of_groups.map(|delete| delete.range).collect()
+        self.of_groups(tenant).map(|tombstone| tombstone.delete.range).collect()
     }
 
     pub(crate) fn of(&self, tenant: &Tenant, series_ref: SeriesRef) -> SeriesTombstones<'_> {
@@ -201,7 +205,9 @@ impl Tombstone {
             Content::Samples => run.may_have(series, |id| id.0),
             Content::Deltas { .. } | Content::Exemplars => run.may_have(groups, |id| id.0),
             // A group is never read from the sums of a day in which it has deletes.
-            Content::Index(_) | Content::MonthIndex | Content::DaySums(_) => false,
+            Content::Index(_) | Content::MonthIndex(_) | Content::DaySums(_) => false,
+            // These are dropped, and made again.
+            Content::OperationSums { .. } => false,
         };
         may_have_ids && self.affects(WriteVersion::Run(run.version), run.period())
     }

@@ -95,10 +95,21 @@ impl View {
         selector: &GroupSelector<'_>,
         range: (i64, i64),
     ) -> tributary_disk::Result<EncodedGroups> {
+        self.find_selected(tenant, SeriesKind::Groups, selector, range).await
+    }
+
+    /// Finds label sets or operation sums.
+    pub(super) async fn find_selected(
+        &self,
+        tenant: &Tenant,
+        kind: SeriesKind,
+        selector: &GroupSelector<'_>,
+        range: (i64, i64),
+    ) -> tributary_disk::Result<EncodedGroups> {
         let Some(matchers) = selector.index_matchers() else { return Ok(EncodedGroups::default()) };
         let GroupSelector { naming, metrics, families, .. } = selector;
         let service = required_value(&matchers, &naming.service);
-        let wanted = Wanted { kind: SeriesKind::Groups, families, service };
+        let wanted = Wanted { kind, families, service };
         let is_selected = |family: &Family| !metrics.metrics(family).is_empty();
         self.find_by_fields(tenant, (wanted, is_selected), &matchers, naming, range).await
     }
@@ -324,7 +335,9 @@ impl View {
         }
         let of_families = |family| GroupId::range_of(tenant, family, None);
         let of_families = Vec::from_iter(wanted.families.iter().map(of_families));
-        let has_family = |id: u128| of_families.iter().any(|ids| ids.contains(&GroupId(id)));
+        let has_family = |id: u128| {
+            of_families.iter().any(|ids| ids.contains(&GroupId(id & !SeriesKind::OPERATION_BIT)))
+        };
         for parts in parts.chunks(PARTS_PER_READ) {
             for (part, matched) in self.search(parts, (matchers, main_label), &carries).await? {
                 // This sort is fast for input that consists of sorted runs.
@@ -384,10 +397,16 @@ impl View {
         let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
         let ids = |family| GroupId::range_of(tenant, family, wanted.service);
         let id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
-        let mut entries: Vec<_> = if wanted.kind == SeriesKind::Series {
-            self.head.pending_series(tenant, metric_name(matchers)).filter(is_in_range).collect()
-        } else {
-            self.head.pending_groups(tenant, &id_ranges).filter(is_in_range).collect()
+        let mut entries: Vec<_> = match wanted.kind {
+            SeriesKind::Series => self
+                .head
+                .pending_series(tenant, metric_name(matchers))
+                .filter(is_in_range)
+                .collect(),
+            SeriesKind::Groups | SeriesKind::Aggregates => {
+                self.head.pending_groups(tenant, &id_ranges).filter(is_in_range).collect()
+            }
+            SeriesKind::Operations => Vec::new(),
         };
         entries.sort_by_key(|entry| entry.series_ref);
         let mut sightings = Vec::new();

@@ -11,6 +11,7 @@ pub(crate) mod find;
 pub(crate) mod history;
 mod index_rows;
 pub(crate) mod listing;
+pub(crate) mod operation_sums;
 mod presence;
 mod samples;
 pub(crate) mod sizes;

@@ -65,6 +65,9 @@ pub trait Consensus: Send + Sync + 'static {
     /// Waits until an operator has decided that.
     async fn await_skipped(&self, shard: ShardId, entry: EntryId);
 
+    /// Whether shards may write operation sums, which release 0.1.0 cannot read.
+    fn allows_operation_sums(&self) -> bool;
+
     /// How long watermarks wait for more commands with which they can share an entry.
     fn watermark_delay(&self) -> Duration;
 }

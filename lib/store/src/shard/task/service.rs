@@ -90,7 +90,7 @@ pub(crate) struct ShardService {
     pub(crate) replica: watch::Sender<Option<ReplicaState>>,
     pub(crate) permits: Budget,
     pub(crate) metrics: Arc<StoreMetrics>,
-    consensus: Arc<dyn Consensus>,
+    pub(crate) consensus: Arc<dyn Consensus>,
 }
 
 impl ShardService {

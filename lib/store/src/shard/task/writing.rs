@@ -66,6 +66,11 @@ impl ShardService {
     /// Gives the writer its next work, if it is idle.
     pub(crate) async fn begin_work(&mut self) {
         self.storage.remove_old_folders().await;
+        if let WriterSlot::Idle(writer) = &mut self.writer
+            && self.consensus.allows_operation_sums()
+        {
+            writer.allow_operation_sums();
+        }
         let is_idle = matches!(self.writer, WriterSlot::Idle(_));
         if is_idle
             && (!self.next_waiting.is_empty() || (self.retry.is_none() && self.is_checkpoint_due()))

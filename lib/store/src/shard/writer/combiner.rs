@@ -5,8 +5,8 @@ use tributary_model::{Exemplars, GroupId, Layout, Point, SeriesId, Tenant, keep_
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
-use crate::family::blocks::{self, Block, BlockReader};
-use crate::family::samples;
+use crate::family::blocks::{self, Block, BlockReader, Encoding};
+use crate::family::{DAY, samples};
 use crate::run::{Content, Run, Slice, Stream};
 use crate::shard::model::tombstones::{SeriesTombstones, TombstoneSet, WriteVersion};
 use crate::shard::model::view::Layouts;
@@ -87,7 +87,7 @@ impl<'a> Combiner<'a> {
         self.entry.clear();
         let mut w = Writer::onto(std::mem::take(&mut self.entry));
         match self.content {
-            Content::Deltas { .. } | Content::DaySums(_) => {
+            Content::Deltas { .. } | Content::DaySums(_) | Content::OperationSums { .. } => {
                 let layout = self.layout.ok_or(DecodeError::Bad("unknown layout"))?;
                 self.read_blocks(inputs, &tombstones, layout)?;
                 self.write_block(stream, layout, output, &mut w);
@@ -97,6 +97,23 @@ impl<'a> Combiner<'a> {
         }
         self.entry = w.into_bytes();
         Ok(&self.entry)
+    }
+
+    /// Returns the daily sums of a group's windows that are not deleted. It is empty if there are
+    /// none. If the group has deletes, the inputs must be values.
+    pub(super) fn sum_visible<'e>(
+        &mut self,
+        id: GroupId,
+        inputs: impl Iterator<Item = Input<'e>>,
+    ) -> Result<Vec<u8>, DecodeError> {
+        let layout = self.layout.ok_or(DecodeError::Bad("unknown layout"))?;
+        self.read_blocks(inputs, &self.deletes.of(self.tenant, SeriesRef::Group(id)), layout)?;
+        self.block.visible.add_up(DAY);
+        let mut w = Writer::new();
+        if let sums @ [_, ..] = self.block.visible.as_slice() {
+            blocks::encode(sums, &[], layout, Encoding::Small, &mut w);
+        }
+        Ok(w.into_bytes())
     }
 
     fn is_long_block(&self, entry: &[u8]) -> bool {

@@ -1,6 +1,7 @@
 //! Writes the runs of the index. A checkpoint writes a new part for each day that has groups or
 //! series not indexed there yet, and compaction merges parts in one step.
 
+use bytes::Bytes;
 use tributary_disk::Batch;
 use tributary_model::Field;
 
@@ -12,11 +13,9 @@ use crate::shard::model::error::ShardError;
 
 impl Writer {
     pub(super) async fn merge_index(&mut self, job: MergeJob) -> Result<(), ShardError> {
-        let snapshot = self.database.snapshot();
-        let mut parts = Vec::<Vec<_>>::new();
+        let mut parts = Vec::new();
         for input in &job.inputs {
-            let rows = snapshot.scan(input.rows().family(), vec![input.rows().all()]).await?;
-            parts.push(rows.into_iter().flatten().map(|(_, value)| value).collect());
+            parts.push(self.read_part(input).await?);
         }
         let rows = match &parts[..] {
             [single] => single.iter().map(|row| row.to_vec()).collect(),
@@ -27,8 +26,15 @@ impl Writer {
         put_part(&mut run, rows, &mut batch)?;
         self.debt_bytes = self.debt_bytes.saturating_sub(job.input_bytes());
         self.end_file(&run, run.bytes()).await?;
-        self.replace(&job.tenant, batch, &job.replaced(), Some(run.clone())).await?;
+        self.replace(&job.tenant, batch, &job.replaced(), vec![run.clone()]).await?;
         self.end_file(&run, run.bytes()).await
+    }
+
+    /// Returns all rows of an index part.
+    pub(super) async fn read_part(&self, part: &Run) -> Result<Vec<Bytes>, ShardError> {
+        let snapshot = self.database.snapshot();
+        let rows = snapshot.scan(part.rows().family(), vec![part.rows().all()]).await?;
+        Ok(rows.into_iter().flatten().map(|(_, value)| value).collect())
     }
 }
 

@@ -9,8 +9,19 @@ pub(super) enum Job {
     Merge(MergeJob),
     /// Writes a run again, without the data that was deleted since.
     Purge(Tenant, Run),
-    /// Removes runs that have expired.
+    /// Removes runs that have expired, or sums that no longer equal their data.
     Drop(Tenant, Vec<Run>),
+    SumOperations(SumsJob),
+}
+
+/// Makes the operation sums of a day.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SumsJob {
+    pub(super) tenant: Tenant,
+    /// The parts of the day's index of label sets. There is at least one.
+    pub(super) index: Vec<Run>,
+    /// The runs that have the deltas of these label sets.
+    pub(super) inputs: Vec<Run>,
 }
 
 /// Makes one run of several, which all lie in its period.
@@ -29,6 +40,7 @@ impl Job {
         match self {
             Job::Merge(MergeJob { inputs: runs, .. }) | Job::Drop(_, runs) => runs[0].number,
             Job::Purge(_, run) => run.number,
+            Job::SumOperations(job) => job.index[0].number,
         }
     }
 }
@@ -39,11 +51,7 @@ impl MergeJob {
         let start_ms = self.content.period().start(self.inputs[0].start_ms.saturating_add(1));
         let mut run =
             Run { level: self.level, ..Run::new(number, self.content, start_ms, checkpoint) };
-        let is_downsampled = !self.content.is_copy() && self.inputs[0].content != self.content;
-        if !is_downsampled {
-            run.last_checkpoint =
-                self.inputs.iter().map(|run| run.last_checkpoint).fold(0, u64::max);
-        }
+        run.last_checkpoint = self.inputs.iter().map(|run| run.last_checkpoint).fold(0, u64::max);
         self.inputs.iter().for_each(|input| run.include_times(input.first_ms, input.last_ms));
         run
     }

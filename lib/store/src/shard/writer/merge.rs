@@ -102,8 +102,7 @@ impl Writer {
             && read_bytes < STEP_BYTES
         {
             let sources = sources(&job.inputs, Slice { run: &output.run, stream, start_ms });
-            let chunks = (PAGE_CHUNKS / sources.len().max(1)).max(MIN_PAGE_CHUNKS);
-            let page = reader.page(&sources, merge.next_id, chunks).await?;
+            let page = reader.page(&sources, merge.next_id, page_chunks(&sources)).await?;
             for entries in page.entries.chunk_by(|one, next| one.0 == next.0) {
                 let id = entries[0].0;
                 let parts = entries.iter().map(|(_, slice, value)| (sources[*slice], &value[..]));
@@ -139,7 +138,7 @@ impl Writer {
             batch = Batch::default();
             batch.delete(family::COMMIT, StateRow::key_of_run(output.run.number));
         }
-        self.replace(&job.tenant, batch, &job.replaced(), run).await
+        self.replace(&job.tenant, batch, &job.replaced(), Vec::from_iter(run)).await
     }
 }
 
@@ -147,6 +146,11 @@ impl Merge {
     pub(super) fn first_run(&self) -> u64 {
         self.job.inputs[0].number
     }
+}
+
+/// The number of chunks that a page has of each of these slices.
+pub(super) fn page_chunks(sources: &[Slice<'_>]) -> usize {
+    (PAGE_CHUNKS / sources.len().max(1)).max(MIN_PAGE_CHUNKS)
 }
 
 /// The slices of the inputs that a slice of the output is made from, the oldest first.

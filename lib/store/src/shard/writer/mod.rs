@@ -19,6 +19,7 @@ mod head_runs;
 mod index;
 mod job;
 mod merge;
+mod operation_sums;
 mod schedule;
 mod scrub;
 
@@ -70,6 +71,8 @@ pub(crate) struct Writer {
     cleared: u64,
     /// What it has done since the metrics were updated.
     pub(crate) done: WriterCounts,
+    /// Whether the cluster's format level allows operation sums.
+    sums_operations: bool,
     /// The merge that is in progress.
     merge: Option<Merge>,
     /// The jobs that follow it.
@@ -123,6 +126,7 @@ impl Writer {
             unconfirmed: Vec::new(),
             cleared: 0,
             done: WriterCounts::default(),
+            sums_operations: false,
             merge: None,
             jobs: VecDeque::new(),
             garbage: Garbage::new(loaded.garbage.clone()),
@@ -140,6 +144,14 @@ impl Writer {
         writer.postponed = self.postponed;
         writer.plan();
         writer
+    }
+
+    /// Lets compaction make operation sums from now on.
+    pub(crate) fn allow_operation_sums(&mut self) {
+        if !self.sums_operations {
+            self.sums_operations = true;
+            self.plan();
+        }
     }
 
     pub(crate) fn snapshot(&self) -> Arc<dyn Snapshot> {
@@ -204,8 +216,9 @@ impl Writer {
             Some(Job::Merge(job)) => self.begin_merge(job).await,
             Some(Job::Purge(tenant, run)) => self.purge(tenant, run).await,
             Some(Job::Drop(tenant, runs)) => {
-                self.replace(&tenant, Batch::default(), &runs, None).await
+                self.replace(&tenant, Batch::default(), &runs, Vec::new()).await
             }
+            Some(Job::SumOperations(job)) => self.sum_operations(job).await,
             None => Ok(()),
         }
     }
@@ -224,6 +237,9 @@ impl Writer {
         if jobs.is_empty() {
             jobs = purges;
         }
+        if jobs.is_empty() && self.sums_operations {
+            jobs = schedule.operation_jobs(&self.deletes, is_allowed);
+        }
         // A merge in progress will replace runs that these jobs name, and is followed by a new plan.
         self.jobs = if self.merge.is_some() { VecDeque::new() } else { jobs.into() };
         self.cleared = cleared;
@@ -234,27 +250,27 @@ impl Writer {
         self.next_number - 1
     }
 
-    /// Lets a run take the place of others. `batch` has the last of its rows. Nothing has changed
-    /// after an error.
+    /// Lets new runs take the place of others. `batch` has the last of their rows. Nothing has
+    /// changed after an error.
     async fn replace(
         &mut self,
         tenant: &Tenant,
         mut batch: Batch,
         replaced: &[Run],
-        run: Option<Run>,
+        new: Vec<Run>,
     ) -> Result<(), ShardError> {
         replaced.iter().for_each(|run| Garbage::retire(run.rows(), &mut batch));
-        if let Some(run) = &run {
+        for run in &new {
             put_state(&mut batch, &StateRow::Run(tenant.clone(), run.clone()));
         }
         self.write(batch).await?;
-        let is_merged_again = run.as_ref().is_some_and(|run| !run.rows().is_archived);
+        let is_merged_again = new.iter().any(|run| !run.rows().is_archived);
         let catalogue = Arc::make_mut(&mut self.catalogue);
         for run in replaced {
             catalogue.remove(tenant, run);
             self.garbage.add_retired(run, !is_merged_again);
         }
-        if let Some(run) = run {
+        for run in new {
             catalogue.insert(tenant, run);
         }
         Ok(())

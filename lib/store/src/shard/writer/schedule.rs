@@ -11,7 +11,7 @@
 
 use tributary_model::{Tenant, WindowEnd};
 
-use super::job::{Job, MergeJob};
+use super::job::{Job, MergeJob, SumsJob};
 use crate::delete::TimeRange;
 use crate::family::{CutoffsByTenant, DAY_MS, RetentionCutoffs, Tier, TimePartition};
 use crate::run::{Content, FINAL_LEVEL, Run, SeriesKind};
@@ -208,13 +208,10 @@ impl<'a> Schedule<'a> {
 
     /// Copies the index of the aggregates of each month that has ended.
     fn index_months(self, tenant: &'a Tenant) -> impl Iterator<Item = Job> {
-        let month_of = |run: &Run| TimePartition::Month.start(run.start_ms.saturating_add(1));
+        let content = Content::MonthIndex(SeriesKind::Aggregates);
         let days = self.catalogue.runs(tenant, Content::Index(SeriesKind::Aggregates));
-        let months = days.chunk_by(move |one, next| month_of(one) == month_of(next));
-        months.filter_map(move |days| {
-            let from_ms = month_of(&days[0]);
-            let month = TimeRange { from_ms, to_ms: TimePartition::Month.end(from_ms) };
-            let known = overlapping(self.catalogue.runs(tenant, Content::MonthIndex), month);
+        months(days).filter_map(move |(month, days)| {
+            let known = overlapping(self.catalogue.runs(tenant, content), month);
             let is_new =
                 |day: &&Run| known.iter().all(|of| day.last_checkpoint > of.last_checkpoint);
             let inputs = days.iter().filter(is_new).chain(known);
@@ -226,11 +223,90 @@ impl<'a> Schedule<'a> {
                 Job::Merge(MergeJob {
                     tenant: tenant.clone(),
                     inputs: inputs.cloned().collect(),
-                    content: Content::MonthIndex,
+                    content,
                     level: FINAL_LEVEL,
                 })
             })
         })
+    }
+}
+
+/// The operation sums (decision 0117). Their index tells which days have them, and of which version.
+impl<'a> Schedule<'a> {
+    /// The jobs that drop, make and merge operation sums. They share no run.
+    pub(super) fn operation_jobs(
+        self,
+        deletes: &TombstoneSet,
+        is_allowed: impl Fn(&Job) -> bool,
+    ) -> Vec<Job> {
+        let jobs = self.catalogue.tenants().flat_map(|tenant| {
+            let index = self.catalogue.runs(tenant, Content::Index(SeriesKind::Groups));
+            months(index).flat_map(|(month, index)| self.sum_month(tenant, month, index, deletes))
+        });
+        jobs.filter(is_allowed).take(MAX_JOBS).collect()
+    }
+
+    /// `index` has the index parts of the month's label sets.
+    fn sum_month(
+        self,
+        tenant: &Tenant,
+        month: TimeRange,
+        index: &[Run],
+        deletes: &TombstoneSet,
+    ) -> Vec<Job> {
+        let lists = self.catalogue.for_tenant(tenant);
+        let lists = lists.filter(|runs| runs[0].content.is_of_operations());
+        let sums = Vec::from_iter(lists.flat_map(|runs| overlapping(runs, month)));
+        let parts = || sums.iter().filter(|run| run.content.is_index());
+        let retained = TimeRange { from_ms: self.cutoffs_of(tenant).hours_ms, ..TimeRange::ALL };
+        let last_change = |range: TimeRange| {
+            self.catalogue.last_change(tenant, range.intersection(retained), deletes)
+        };
+        if let Some(stale) = parts().find(|part| part.version < last_change(part.period())) {
+            // A run of the month has the sums of all its days.
+            let is_merged = sums.iter().any(|run| run.period() == month);
+            let dropped = sums.iter().filter(|run| is_merged || run.start_ms == stale.start_ms);
+            return vec![Job::Drop(tenant.clone(), dropped.copied().cloned().collect())];
+        }
+        let is_missing = |day: &&[Run]| {
+            day[0].start_ms >= retained.from_ms
+                && !parts().any(|part| part.period().contains(day[0].period().to_ms))
+        };
+        let missing = Vec::from_iter(periods(index).filter(is_missing));
+        if !missing.is_empty() {
+            return missing.into_iter().filter_map(|index| self.sum_day(tenant, index)).collect();
+        }
+        // Late data would make all days of a merged month again.
+        let is_quiet = || last_change(month).saturating_add(QUIET_CHECKPOINTS) <= self.checkpoint;
+        if month.to_ms > self.ended_ms || !is_quiet() {
+            return Vec::new();
+        }
+        // The sums come before their index, which may be too large to be merged.
+        let Some(days) = sums.iter().rfind(|run| run.period() != month).map(|run| run.content)
+        else {
+            return Vec::new();
+        };
+        let content = match days {
+            Content::OperationSums { layout, .. } => {
+                Content::OperationSums { layout, is_month: true }
+            }
+            _ => Content::MonthIndex(SeriesKind::Operations),
+        };
+        let runs = |content| overlapping(self.catalogue.runs(tenant, content), month);
+        let inputs = [runs(content), runs(days)].concat();
+        let has_capacity = held_bytes(&inputs[0]) < MAX_HELD_BYTES;
+        Vec::from_iter(has_capacity.then(|| merge(tenant, &inputs, content, FINAL_LEVEL)))
+    }
+
+    /// Adds up the label sets of a day whose runs are final. `index` has the day's index parts.
+    fn sum_day(self, tenant: &Tenant, index: &[Run]) -> Option<Job> {
+        let day = index[0].period();
+        let inputs = Vec::from_iter(self.catalogue.label_set_runs(tenant, day).cloned());
+        let is_due = day.to_ms <= self.ended_ms
+            && inputs.iter().all(|run| run.rows().is_archived)
+            && index.iter().map(held_bytes).sum::<u64>() <= 2 * MAX_HELD_BYTES;
+        let job = SumsJob { tenant: tenant.clone(), index: index.to_vec(), inputs };
+        is_due.then_some(Job::SumOperations(job))
     }
 }
 
@@ -268,6 +344,13 @@ fn held_bytes(run: &Run) -> u64 {
 fn mergeable(runs: &[Run]) -> impl Iterator<Item = &[Run]> {
     let is_full = |run: &Run| held_bytes(run) >= MAX_HELD_BYTES;
     runs.chunk_by(move |one, next| one.start_ms == next.start_ms && !is_full(one) && !is_full(next))
+}
+
+/// Divides the runs of one content by month.
+fn months(runs: &[Run]) -> impl Iterator<Item = (TimeRange, &[Run])> {
+    TimePartition::Month.divide(runs, |run| run.start_ms.saturating_add(1)).map(
+        |(from_ms, runs)| (TimeRange { from_ms, to_ms: TimePartition::Month.end(from_ms) }, runs),
+    )
 }
 
 /// Divides the runs of one content by period.

@@ -42,7 +42,7 @@ impl Model {
             let (replaced, merge) = match job {
                 Job::Merge(merge) => (merge.replaced(), Some(merge)),
                 Job::Drop(_, runs) => (runs, None),
-                Job::Purge(..) => unreachable!("nothing is deleted"),
+                Job::Purge(..) | Job::SumOperations(_) => unreachable!("these are not planned"),
             };
             replaced.iter().for_each(|run| self.catalogue.remove(&Tenant::default(), run));
             if let Some(merge) = merge {
@@ -217,5 +217,8 @@ fn a_month_of_aggregates_gets_one_index_and_loses_it_when_it_expires() {
     let cutoffs = RetentionCutoffs { hours_ms: 31 * DAY_MS, ..RetentionCutoffs::default() };
     model.cutoffs.insert(Tenant::default(), RetentionCutoffs::default().moved(cutoffs));
     model.add(RAW, &[]);
-    assert_eq!([model.runs(Content::MonthIndex).len(), model.runs(days).len()], [0, 2]);
+    assert_eq!(
+        [model.runs(Content::MonthIndex(SeriesKind::Aggregates)).len(), model.runs(days).len()],
+        [0, 2]
+    );
 }

@@ -19,9 +19,9 @@ pub(super) struct ReadPlan<'a> {
     pub(super) tenant: &'a Tenant,
     pub(super) request: &'a WindowRequest<'a>,
     pub(super) range: ReadRange,
-    /// The sources of label sets and of aggregates, each without and with deletes. They are made
-    /// when a group needs them.
-    sources: [[OnceLock<Sources<'a>>; 2]; 2],
+    /// The sources of each [`SeriesKind`], without and with deletes. They are made when a group
+    /// needs them.
+    sources: [[OnceLock<Sources<'a>>; 2]; 4],
 }
 
 /// A group of a page.
@@ -46,12 +46,13 @@ impl<'a> ReadPlan<'a> {
         for (index, &id) in groups.iter().enumerate().skip(first).take(PAGE_GROUPS) {
             let tombstones = self.view.deletes.of(self.tenant, SeriesRef::Group(id));
             let has_deletes = tombstones.ranges().next().is_some();
-            let sources = &self.sources[usize::from(id.is_aggregate())][usize::from(has_deletes)];
+            let kind = SeriesKind::for_group(id);
+            let sources = &self.sources[kind as usize - 1][usize::from(has_deletes)];
             let sources = sources.get_or_init(|| {
                 let deleted = has_deletes.then(|| self.view.deletes.ranges_of_groups(self.tenant));
                 let mut sources =
                     Sources::new(self.request, self.range, deleted.unwrap_or_default());
-                sources.add_runs(self.view, self.tenant, SeriesKind::for_group(id));
+                sources.add_runs(self.view, self.tenant, kind);
                 sources
             });
             windows += sources.windows;

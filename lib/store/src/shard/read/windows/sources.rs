@@ -64,7 +64,13 @@ impl<'a> Sources<'a> {
     /// Adds the slices of all runs of one kind.
     pub(super) fn add_runs(&mut self, view: &'a View, tenant: &Tenant, wanted: SeriesKind) {
         for runs in view.catalogue.for_tenant(tenant) {
-            let Content::Deltas { kind, layout: id, tier } = runs[0].content else { continue };
+            let (kind, id, tier) = match runs[0].content {
+                Content::Deltas { kind, layout, tier } => (kind, layout, tier),
+                Content::OperationSums { layout, .. } => {
+                    (SeriesKind::Operations, layout, Some(Tier::Raw))
+                }
+                _ => continue,
+            };
             if kind != wanted {
                 continue;
             }
