@@ -33,6 +33,8 @@ impl Levels {
     pub const SCOPES: u32 = 2;
     /// From this level on, all cores give a counter a value between two rollups.
     pub const FILLED_ROLLUPS: u32 = 2;
+    /// From this level on, all cores help to add up groups that have the same labels.
+    pub const EQUAL_LABELS: u32 = 2;
     /// From this level on, compaction writes operation sums.
     pub const OPERATION_SUMS: u32 = 2;
 

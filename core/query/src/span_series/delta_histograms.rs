@@ -14,7 +14,7 @@ use tokio::task::{consume_budget, yield_now};
 use tributary_model::{Family, Group, GroupId, HistogramPart, Labels, NativeHistogram, Tenant};
 use tributary_store::View;
 
-use super::reading::ReadRequest;
+use super::reading::{ReadRequest, Reading};
 use super::requested_series::RequestedSeries;
 use super::shard_reader::ShardReader;
 use super::{SpanSeries, store_error};
@@ -82,6 +82,7 @@ impl SpanSeries {
         ReadRequest { selection, reading }: &ReadRequest,
         histograms: &[Labels],
     ) -> Result<Vec<Series>, SourceError> {
+        let reading = &Reading { with_ended_counters: true, ..reading.clone() };
         let tenant = &selection.tenant;
         let names = NativeHistogram::part_names();
         let mut ids_by_shard = BTreeMap::<u16, Vec<_>>::new();
@@ -113,7 +114,6 @@ impl SpanSeries {
                 requested: &requested,
                 options: &self.options,
                 reading,
-                keeps_idle_parts: true,
                 points: &points,
                 has_span_metrics: &has_span_metrics,
             };

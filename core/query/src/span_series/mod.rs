@@ -32,6 +32,7 @@ mod day_counts;
 mod delta_histograms;
 mod ended_counters;
 mod episodes;
+mod equal_labels;
 mod exemplars;
 mod fed_series;
 mod freshness;
@@ -73,7 +74,7 @@ pub use self::freshness::{EdgeWatermark, Freshness};
 use self::listing::has_stored_metric;
 #[cfg(feature = "fuzzing")]
 pub use self::nodes::fuzzing;
-use self::nodes::with_retries;
+use self::nodes::{OpenShards, with_retries};
 use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
@@ -246,15 +247,10 @@ impl SpanSeries {
             selection: selection.clone(),
             reading: self.reading(&shards, &selection.tenant, shards.complete_to),
         };
-        let (own, others) = try_join(
-            self.read_views(&shards.views, &request),
-            self.series_of_others(&shards.parts, request.clone()),
-        )
-        .await?;
-        let mut answer = SeriesSet::default();
-        answer.series.extend(others.into_iter().chain([own]).flat_map(|part| part.series));
+        let series = self.read_shards(&shards, &request).await?;
+        let mut answer = SeriesSet { series, warnings: shards.warnings.clone(), infos: Vec::new() };
+        Box::pin(self.add_equal_series(&shards, request, &mut answer)).await?;
         answer.series.extend(self.read_episodes(selection).await?);
-        answer.warnings = shards.warnings.clone();
         let of_spans = answer.series.iter().filter(|series| series.complete_to.is_some());
         // The parts of histograms also have a sample at the start, which is not in the range.
         let is_in_range = |time: &&i64| **time > selection.start;
@@ -270,14 +266,23 @@ impl SpanSeries {
         let shards = self.open_shards(selection).await?;
         let reading = Reading::for_stored_series(&self.options.naming);
         let request = ReadRequest { selection: selection.clone(), reading };
+        let mut series = self.read_shards(&shards, &request).await?;
+        series.extend(self.read_episodes(selection).await?);
+        Ok(SeriesSet { series, warnings: shards.warnings, infos: Vec::new() })
+    }
+
+    /// Reads the shards of all nodes.
+    async fn read_shards(
+        &self,
+        shards: &OpenShards,
+        request: &ReadRequest,
+    ) -> Result<Vec<Series>, SourceError> {
         let (own, others) = try_join(
-            self.read_views(&shards.views, &request),
+            self.read_views(&shards.views, request),
             self.series_of_others(&shards.parts, request.clone()),
         )
         .await?;
-        let stored = others.into_iter().chain([own]).flat_map(|part| part.series);
-        let series = self.read_episodes(selection).await?.into_iter().chain(stored).collect();
-        Ok(SeriesSet { series, warnings: shards.warnings, infos: Vec::new() })
+        Ok(others.into_iter().chain([own]).flat_map(|part| part.series).collect())
     }
 
     /// Reads the shards of this node.
@@ -304,7 +309,6 @@ impl SpanSeries {
                 requested: &requested,
                 options: &self.options,
                 reading,
-                keeps_idle_parts: false,
                 points,
                 has_span_metrics: &has_span_metrics,
             };
@@ -330,7 +334,7 @@ impl SeriesSource for SpanSeries {
         if request.options.keeps_silent_series {
             source.options.idle = self.options.idle.max(SILENCE);
         }
-        let mut result = source.read_scan(request).await?;
+        let mut result = source.read_scan_of_equal_labels(request).await?;
         result.samples.warnings.extend(self.warning_of_ended_counters(request).await?);
         Ok(result)
     }

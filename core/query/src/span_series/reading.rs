@@ -26,6 +26,9 @@ pub(super) struct Reading {
     pub(super) bounds_ns: Arc<[u64]>,
     /// Whether a request for series leaves out those that are made from deltas.
     pub(super) only_stored: bool,
+    /// Whether a request for series is for all span metrics that have ever matched, and for nothing
+    /// else. Each then has a first sample at the start of the selection.
+    pub(super) with_ended_counters: bool,
 }
 
 /// A request for series, labels or exemplars.
@@ -47,6 +50,7 @@ impl Reading {
             fills_rollups: false,
             bounds_ns: Arc::default(),
             only_stored: true,
+            with_ended_counters: false,
         }
     }
 

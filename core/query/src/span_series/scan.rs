@@ -36,13 +36,19 @@ pub(super) const REASON: &str = "the selector also matches stored series, which 
     own";
 
 impl SpanSeries {
-    pub(super) async fn read_scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
+    /// With `needs_series`, the shards compute no counters, and no aggregation but a sum.
+    pub(super) async fn read_scan(
+        &self,
+        request: &ScanRequest,
+        needs_series: bool,
+    ) -> Result<ScanResult, SourceError> {
         if let Some(rows) = self.computed_from_samples(request).await? {
             return Ok(ScanResult { rows: vec![rows], ..ScanResult::default() });
         }
         let selection = request.selection();
-        let is_computed =
-            |of: &AggregateRequest| !of.function.is_latest() || self.adds_up_counters(&of.matchers);
+        let is_computed = |of: &AggregateRequest| {
+            !of.function.is_latest() || (!needs_series && self.adds_up_counters(&of.matchers))
+        };
         let Some(of_deltas) = &request.of_deltas().filter(is_computed) else {
             return with_retries(|| Box::pin(self.read_samples(selection.clone()))).await;
         };
@@ -55,7 +61,7 @@ impl SpanSeries {
             fine.samples.add(stored);
             return Ok(fine);
         }
-        let rows = if stored.series.is_empty() {
+        let rows = if stored.series.is_empty() && !needs_series {
             let top_k = if let Output::TopK(top_k) = output { Some(top_k) } else { None };
             let read = |source: Self| async move { source.read_aggregate(of_deltas, top_k).await };
             self.read_sums(of_deltas, read).await?

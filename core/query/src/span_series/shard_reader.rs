@@ -35,8 +35,6 @@ pub(super) struct ShardReader<'a> {
     pub(super) requested: &'a RequestedSeries<'a>,
     pub(super) options: &'a Options,
     pub(super) reading: &'a Reading,
-    /// Whether the parts of histograms are returned even if they have no samples in the selection.
-    pub(super) keeps_idle_parts: bool,
     /// The number of points in the answer so far, over all shards.
     pub(super) points: &'a AtomicUsize,
     /// Whether any shard returned a span metric.
@@ -49,14 +47,17 @@ impl ShardReader<'_> {
         if !self.reading.only_stored {
             Box::pin(self.read_deltas(&mut answer)).await?;
         }
-        self.read_stored(&mut answer).await?;
+        if !self.reading.with_ended_counters {
+            self.read_stored(&mut answer).await?;
+        }
         Ok(answer)
     }
 
     async fn read_deltas(&self, answer: &mut Vec<Series>) -> Result<(), SourceError> {
         let range = delta_range(self.view, self.selection, self.reading);
         if self.requested.any_span_metric() {
-            for (family, groups) in self.groups(range).await? {
+            let from_ms = if self.reading.with_ended_counters { TimeMs::MIN } else { range.0 };
+            for (family, groups) in self.groups((from_ms, range.1)).await? {
                 debug!(target: TARGET, label_sets = groups.len(), "found");
                 self.read_family(
                     &self.requested.series(&family, self.reading),
@@ -66,6 +67,9 @@ impl ShardReader<'_> {
                 )
                 .await?;
             }
+        }
+        if self.reading.with_ended_counters {
+            return Ok(());
         }
         let tenant = &self.selection.tenant;
         let matchers = self.requested.series_matchers();
@@ -173,10 +177,19 @@ impl ShardReader<'_> {
         for ((_, base), history) in groups.iter().zip(histories) {
             let grid = Grid { start, end, idle, complete_to: self.reading.complete_to, cutoffs };
             let mut times = grid.times(&history);
-            if times.is_empty() && !self.keeps_idle_parts {
+            if times.is_empty() && !self.reading.with_ended_counters {
                 continue;
             }
-            if base.get(NativeHistogram::PART_LABEL).is_some() {
+            if self.reading.with_ended_counters {
+                // These make no samples, but the value of the counter changes there.
+                let deleted = history.layouts.values().flat_map(|of| of.hidden.ends());
+                times.extend(
+                    deleted.map(|end| end.0).filter(|time| (start + 1..=end).contains(time)),
+                );
+                times.sort_unstable();
+                times.dedup();
+            }
+            if self.reading.with_ended_counters || base.get(NativeHistogram::PART_LABEL).is_some() {
                 times.insert(0, start);
             }
             let times: Arc<[TimeMs]> = times.into();

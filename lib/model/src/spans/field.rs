@@ -40,6 +40,16 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// Replaces `text` by the [name](Self::name), and reuses its memory.
+    pub fn write_name(self, text: &mut String) {
+        text.clear();
+        match self {
+            Field::Dimension(name) => text.extend([DIMENSION, name]),
+            Field::External(name) => text.extend([EXTERNAL, name]),
+            other => text.push_str(&other.name()),
+        }
+    }
+
     pub fn from_name(name: &'a str) -> Option<Self> {
         Some(match name {
             "family" => Field::Family,

@@ -88,6 +88,7 @@ fn request(op: AggregateOp) -> ShardsRequest {
         fills_rollups: true,
         bounds_ns: [5].into(),
         only_stored: false,
+        with_ended_counters: false,
     };
     ShardsRequest { samples, reading }
 }

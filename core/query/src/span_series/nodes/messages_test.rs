@@ -53,6 +53,7 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
         complete_to: Some(0),
         bounds_ns: [5].into(),
         only_stored: true,
+        with_ended_counters: true,
     };
     SumsRequest {
         aggregate,

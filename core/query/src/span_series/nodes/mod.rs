@@ -236,6 +236,20 @@ impl SpanSeries {
         self.ask_parts(parts, request::Kind::Sums(request.clone().into()), read).await
     }
 
+    /// The dimensions and external labels that a tenant has in the shards of other nodes.
+    pub(super) async fn fields_of_others(
+        &self,
+        parts: &[NodePart],
+        tenant: &Tenant,
+    ) -> Result<Vec<Vec<String>>, SourceError> {
+        let request = proto::FieldsRequest { tenant: tenant.as_str().to_owned() };
+        let read = |answer| match answer {
+            answer::Kind::Fields(fields) => Ok(fields.names),
+            _ => Err(answers::WRONG_KIND),
+        };
+        self.ask_parts(parts, request::Kind::Fields(request), read).await
+    }
+
     /// How a query reads these shards.
     pub(super) fn reading(
         &self,
@@ -271,6 +285,7 @@ impl SpanSeries {
             fills_rollups: false,
             bounds_ns: Default::default(),
             only_stored: false,
+            with_ended_counters: false,
         }
     }
 

@@ -44,6 +44,7 @@ impl From<ReadRequest> for proto::ReadRequest {
             fills_rollups: request.reading.fills_rollups,
             bounds_ns: request.reading.bounds_ns.to_vec(),
             only_stored: request.reading.only_stored,
+            with_ended_counters: request.reading.with_ended_counters,
         }
     }
 }
@@ -67,6 +68,7 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
                 fills_rollups: request.fills_rollups,
                 bounds_ns: layout.bounds_ns().into(),
                 only_stored: request.only_stored,
+                with_ended_counters: request.with_ended_counters,
             },
         })
     }

@@ -15,6 +15,7 @@ use super::samples::write_aggregates;
 use crate::report::{Recording, TARGET};
 use crate::source::SourceError;
 use crate::span_series::call_exemplars::call_exemplars_in;
+use crate::span_series::equal_labels::fields_in;
 use crate::span_series::exemplars::exemplars_in;
 use crate::span_series::reading::recent_bounds;
 use crate::span_series::samples::sample_aggregates_for_other;
@@ -117,6 +118,11 @@ impl SpanSeries {
             request::Kind::Samples(request) => {
                 let request = request.try_into().map_err(invalid)?;
                 write_aggregates(sample_aggregates_for_other(request, &self.options, views).await?)
+            }
+            request::Kind::Fields(request) => {
+                let tenant = read_tenant(&request.tenant).map_err(invalid)?;
+                let names = Vec::from_iter(fields_in(&views, &tenant).await?);
+                answer::Kind::Fields(proto::FieldsResponse { names })
             }
             request::Kind::Statistics(request) => {
                 let tenant = read_tenant(&request.tenant).map_err(invalid)?;

@@ -3,12 +3,13 @@
 //! Every selector searches the index of every shard, and most searches are the same as a moment
 //! ago. New and late data leave all entries valid, since a run does not change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
+use tributary_model::Tenant;
 
 use crate::index::{Directory, MemberRow, TermRow};
 use crate::metrics::StoreMetrics;
@@ -23,7 +24,16 @@ const DECODED_FACTOR: usize = 4;
 
 pub(crate) struct IndexCache {
     entries: Mutex<Cache<CacheKey, Entry, EntryBytes>>,
+    /// These are small, and making them again would read a row for each day.
+    fields: Mutex<BTreeMap<Tenant, KnownFields>>,
     metrics: Arc<StoreMetrics>,
+}
+
+/// The dimensions and external labels in the index parts that a tenant had at a checkpoint.
+#[derive(Clone, Default)]
+pub(crate) struct KnownFields {
+    pub(crate) names: BTreeSet<String>,
+    pub(crate) checkpoint: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,7 +67,7 @@ struct EntryBytes;
 impl IndexCache {
     pub(crate) fn new(capacity_bytes: usize, metrics: Arc<StoreMetrics>) -> Self {
         let entries = Mutex::new(Cache::with_weighter(capacity_bytes as u64, EntryBytes));
-        IndexCache { entries, metrics }
+        IndexCache { entries, fields: Mutex::default(), metrics }
     }
 
     pub(crate) fn get(&self, keys: impl Iterator<Item = CacheKey>) -> Vec<Option<Entry>> {
@@ -75,6 +85,14 @@ impl IndexCache {
     pub(crate) fn keep_listing(&self, hash: u64, kept: KeptListing) {
         let bytes = kept.bytes();
         self.insert(CacheKey::Listing(hash), Entry { row: CachedRow::Listing(kept.into()), bytes });
+    }
+
+    pub(crate) fn fields(&self, tenant: &Tenant) -> KnownFields {
+        self.fields.lock().get(tenant).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn keep_fields(&self, tenant: &Tenant, fields: KnownFields) {
+        self.fields.lock().insert(tenant.clone(), fields);
     }
 
     pub(crate) fn insert(&self, key: CacheKey, entry: Entry) {

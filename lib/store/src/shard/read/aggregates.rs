@@ -3,12 +3,12 @@
 //! Aggregates have index parts of their own. So a search for them reads nothing about other groups,
 //! and no search for other groups, and no statistic, can come across them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant};
 
-use super::find::{PARTS_PER_READ, Wanted, required_value};
+use super::find::{Wanted, required_value};
 use crate::definition::EncodedGroups;
 use crate::delete::TimeRange;
 use crate::matcher::{MatchOp, Matcher};
@@ -48,40 +48,6 @@ impl View {
             service: required_value(&matchers, &naming.service),
         };
         self.find_by_fields(tenant, (wanted, |_| true), &matchers, naming, range).await
-    }
-
-    /// Returns the attribute names of the dimensions that the tenant's groups have on the days of
-    /// the range. There may be too many.
-    pub async fn dimensions(
-        &self,
-        tenant: &Tenant,
-        range: (i64, i64),
-    ) -> tributary_disk::Result<BTreeSet<String>> {
-        let Some(days) = self.retained_days(tenant, SeriesKind::Groups, range) else {
-            return Ok(BTreeSet::new());
-        };
-        let mut names = BTreeSet::<String>::new();
-        let mut add = |name: &str| {
-            if !names.contains(name) {
-                names.insert(name.to_owned());
-            }
-        };
-        let pending = self.head.for_tenant(tenant).map(|batch| &batch.pending_index);
-        for index in pending.filter(|index| index.has_groups_on(&days)) {
-            index.dimensions().for_each(&mut add);
-        }
-        let parts = Vec::from_iter(self.catalogue.parts_of(tenant, SeriesKind::Groups, &days));
-        for parts in parts.chunks(PARTS_PER_READ) {
-            for directory in self.directories(parts).await? {
-                for field in directory.fields() {
-                    if let Some(Field::Dimension(name)) = Field::from_name(&field.name) {
-                        add(name);
-                    }
-                }
-            }
-        }
-        self.charge(names.iter().map(String::len).sum())?;
-        Ok(names)
     }
 
     /// The range and the services of each delete that hides aggregates or their members in this

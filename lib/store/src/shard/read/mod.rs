@@ -10,6 +10,7 @@ mod exemplars;
 pub(crate) mod find;
 pub(crate) mod history;
 mod index_rows;
+mod label_fields;
 pub(crate) mod listing;
 pub(crate) mod operation_sums;
 mod presence;

@@ -20,8 +20,8 @@ pub(crate) struct PendingIndex {
     /// The size of the definitions of all entries, which the checkpoint writes into the index of
     /// each day.
     indexed_bytes: usize,
-    /// The names of the dimensions that any of its groups has.
-    dimensions: BTreeSet<String>,
+    /// The [names](Field::name) of the dimensions and external labels that any of its groups has.
+    label_fields: BTreeSet<String>,
     /// The days on which it has groups.
     days_of_groups: BTreeSet<Day>,
     metrics: MetricFilter,
@@ -183,7 +183,7 @@ impl PendingIndex {
         self.indexed_bytes += later.indexed_bytes;
         self.days_of_groups.extend(&later.days_of_groups);
         self.metrics.add(&later.metrics);
-        self.dimensions.extend(later.dimensions.iter().cloned());
+        self.label_fields.extend(later.label_fields.iter().cloned());
         self.entries.extend(later.entries.iter().map(|entry| PackedEntry {
             begin: offset + entry.begin,
             end: offset + entry.end,
@@ -213,9 +213,9 @@ impl PendingIndex {
         self.days_of_groups.range(days.clone()).next().is_some()
     }
 
-    /// The attribute names of the dimensions of all its groups of spans.
-    pub(crate) fn dimensions(&self) -> impl Iterator<Item = &str> {
-        self.dimensions.iter().map(String::as_str)
+    /// The dimensions and the external labels of all its groups of spans.
+    pub(crate) fn label_fields(&self) -> impl Iterator<Item = &str> {
+        self.label_fields.iter().map(String::as_str)
     }
 
     /// The entries of the groups in a [range of ids](GroupId::range_of).
@@ -257,11 +257,12 @@ impl PendingIndex {
         self.entries.len() * size_of::<PackedEntry>() + self.indexed_bytes
     }
 
-    /// Notes the dimensions of an encoded group, and returns its outline and the hash of its
+    /// Notes the fields of an encoded group, and returns its outline and the hash of its
     /// service.
     fn add_fields(&mut self, group: &[u8]) -> (Outline, u64) {
         let mut service = 0;
         let mut outline = Outline(0);
+        let mut name = String::new();
         let read = Group::read_fields(group, |field, value| {
             outline = match field {
                 Field::Dimension(name) => outline.with(b"dimension").with(name.as_bytes()),
@@ -273,10 +274,11 @@ impl PendingIndex {
             if field == Field::Service {
                 service = xxh3_64(value.as_bytes());
             }
-            if let Field::Dimension(name) = field
-                && !self.dimensions.contains(name)
-            {
-                self.dimensions.insert(name.to_owned());
+            if matches!(field, Field::Dimension(_) | Field::External(_)) {
+                field.write_name(&mut name);
+                if !self.label_fields.contains(&name) {
+                    self.label_fields.insert(name.clone());
+                }
             }
         });
         let family = read.expect(CHECKED);
