@@ -8,7 +8,7 @@ use super::{Arithmetic, BinaryOp, Op, Plan, RangeFunction, Scan, ScanId};
 use crate::fine::Statistic;
 use crate::options::Options;
 use crate::scan::{Output, TopK};
-use crate::source::{AggregateOp, Aggregation, Grouping};
+use crate::source::{AggregateOp, Aggregation, Grouping, TimeMs};
 
 /// With a greater parameter of `topk`, the source returns all series.
 const MAX_TOP_K: f64 = 1000.0;
@@ -146,8 +146,8 @@ fn counter_differences(plan: &mut Plan) {
         |op: &Op| matches!(op, Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Sub), .. });
     let has_difference = plan.program.iter().any(is_difference);
     for position in 0..plan.scans.len() {
-        let (earlier, later) = plan.scans.split_at_mut(position);
-        let scan = &mut later[0];
+        let other_time = time_to_compare(&plan.scans, position).filter(|_| has_difference);
+        let scan = &mut plan.scans[position];
         if let Some(subquery) = &mut scan.subquery
             && let Some(Rate | Increase | Delta | InstantRate | InstantDelta | Derivative) =
                 scan.function
@@ -157,14 +157,24 @@ fn counter_differences(plan: &mut Plan) {
             {
                 counter.compared_with = Some((counter.at, counter.offset));
             }
-        } else if has_difference && scan.has_counter_values() {
-            let others =
-                earlier.iter().filter(|of| of.has_counter_values() && of.has_same_selector(scan));
-            let mut times = others.map(|other| (other.at, other.offset));
-            let other = times.find(|time| *time != (scan.at, scan.offset));
-            scan.compared_with = other.or(scan.compared_with);
+        } else {
+            scan.compared_with = other_time.or(scan.compared_with);
         }
     }
+}
+
+/// Another time at which the plan reads counters. Of the scans with one selector, only the last
+/// gets it, since they would all count the same series.
+fn time_to_compare(scans: &[Scan], position: usize) -> Option<(Option<TimeMs>, TimeMs)> {
+    let scan = &scans[position];
+    let is_other =
+        |of: &&Scan| of.has_counter_values() && (of.at, of.offset) != (scan.at, scan.offset);
+    let has_twin = |of: &Scan| is_other(&of) && of.has_same_selector(scan);
+    if !scan.has_counter_values() || scans[position..].iter().any(has_twin) {
+        return None;
+    }
+    let other = scans.iter().find(|of| has_twin(of)).or(scans.iter().find(is_other))?;
+    Some((other.at, other.offset))
 }
 
 fn push_function(plan: &mut Plan) {
