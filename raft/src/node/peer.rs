@@ -40,6 +40,9 @@ pub(crate) struct Peer {
     relay: Mutex<Weak<Peer>>,
     /// Since when requests are relayed, or the direct link loses many packets.
     faulty_since: Mutex<Option<Instant>>,
+    /// Since when the core says that its link to this one is bad. Only the sender of a packet
+    /// notices that it was lost.
+    avoided_since: Mutex<Option<Instant>>,
 }
 
 /// A kind of traffic. Each has a connection of its own, so that large messages do not hold up
@@ -73,6 +76,7 @@ impl Peer {
             direct: Mutex::new(LinkHealth::new(Instant::now())),
             relay: Mutex::default(),
             faulty_since: Mutex::default(),
+            avoided_since: Mutex::default(),
         })
     }
 
@@ -120,11 +124,16 @@ impl Peer {
         }
     }
 
-    pub(crate) fn note_answer(&self, answer: &HeartbeatResponse, asked_at: Instant) {
+    /// `own_id` is that of this core.
+    pub(crate) fn note_answer(&self, answer: &HeartbeatResponse, asked_at: Instant, own_id: u64) {
         let mut longest_gap = self.longest_gap.lock();
         *longest_gap = self.silence().max(*longest_gap);
         *self.report.lock() = Some(PeerReport::new(answer, asked_at));
         self.good_links.lock().clone_from(&answer.good_links);
+        // Release 0.1.0 reports neither its latencies nor its links.
+        let is_avoided = answer.latencies.is_some() && !answer.good_links.contains_key(&own_id);
+        let mut avoided_since = self.avoided_since.lock();
+        *avoided_since = is_avoided.then(|| avoided_since.unwrap_or(asked_at));
     }
 
     /// The longest time without a response since the last call.
@@ -185,8 +194,12 @@ impl Peer {
         self.direct.lock().is_good()
     }
 
+    /// Whether the direct link is unreliable in either direction.
     pub(crate) fn has_unreliable_link(&self) -> bool {
-        self.direct.lock().is_unreliable()
+        let reported = self.avoided_since.lock().zip(self.report());
+        let is_avoided =
+            reported.is_some_and(|(since, last)| last.at >= since + REPORT_FAULT_AFTER);
+        is_avoided || self.direct.lock().is_unreliable()
     }
 
     /// The round trip of the direct link, if that is good enough to relay the requests of others.

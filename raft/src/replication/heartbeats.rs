@@ -119,7 +119,7 @@ impl RaftGroups {
         let version = newer.as_ref().map_or(membership.version, |newer| newer.version);
         self.node.check_own_mark(peer.id, answer.seen_mark, version);
         self.node.progress.note_mark_of(peer.id, answer.mark);
-        peer.note_answer(&answer, asked_at);
+        peer.note_answer(&answer, asked_at, self.node.id);
         self.node.agree_on_time();
         if let Some(newer) = newer {
             self.node.offer_membership(&newer);

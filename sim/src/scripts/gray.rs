@@ -39,6 +39,10 @@ pub(super) async fn a_core_that_is_heard_only_now_and_then_gives_up_its_work(cor
     loses_its_work(cores, Direction::Outbound, 60).await;
 }
 
+pub(super) async fn a_core_that_misses_many_packets_gives_up_its_work(cores: &Cores) {
+    loses_its_work(cores, Direction::Inbound, 30).await;
+}
+
 async fn loses_its_work(cores: &Cores, direction: Direction, percent: u64) {
     let edges = [EdgeNode::start(1, "north", cores).await];
     let sick = cores.core_of(&edges[0]).await;

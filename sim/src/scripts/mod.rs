@@ -93,6 +93,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     gray::a_third_core_relays_around_a_broken_link { duration: LONGEST }
     gray::a_core_whose_links_all_lose_packets_gives_up_its_work { duration: LONGEST }
     gray::a_core_that_is_heard_only_now_and_then_gives_up_its_work { duration: LONGEST }
+    gray::a_core_that_misses_many_packets_gives_up_its_work { duration: LONGEST }
     gray::a_core_with_a_slow_disk_gives_up_its_work_and_gets_it_back { duration: LONGEST }
     gray::an_edge_that_reaches_only_a_slow_core_is_served {}
     gray::equally_slow_disks_move_no_leadership {}
