@@ -346,12 +346,18 @@ impl ShardSender {
             info!(shard, %timeline, messages, "the shard was restored, and gets the messages again that its backup may lack");
         }
         self.marks = BackupMarks::default();
+        // The shard has all messages of a closed producer, and each would take a round trip.
+        let mut closed = None;
         while next < end {
             for (index, record) in self.read(next).await {
                 if index < end
                     && let Some(message) = record.and_then(|record| self.decode(&record))
+                    && closed != Some(message.producer())
+                    && self.deliver(&message, Delivery::Repeated).await?
+                        == Some(Ack::ProducerClosed)
+                    && matches!(message, ProducerMessage::Batch(_))
                 {
-                    self.deliver(&message, Delivery::Repeated).await?;
+                    closed = Some(message.producer());
                 }
                 next = Index(index.0 + 1);
             }
@@ -432,12 +438,12 @@ impl ShardSender {
 
     /// Sends a message until the shard acknowledges it, or until it is dropped. A batch of this
     /// process that the shard rejects is kept until an operator steps in, and those after it as
-    /// well.
+    /// well. Returns the shard's response, unless the message was dropped.
     async fn deliver(
         &mut self,
         message: &ProducerMessage,
         delivery: Delivery,
-    ) -> Result<(), TimelineChanged> {
+    ) -> Result<Option<Ack>, TimelineChanged> {
         let shard = self.shard.0;
         let producer = message.producer();
         let mut backoff = BACKOFF;
@@ -447,11 +453,13 @@ impl ShardSender {
                 Ok(ack @ (Ack::Applied | Ack::AppliedInPart | Ack::Duplicate)) => {
                     let is_new = delivery == Delivery::First && ack != Ack::Duplicate;
                     self.record_ack(message, is_new, &attempts);
-                    return Ok(());
+                    return Ok(Some(ack));
                 }
                 // The shard has the message, but no longer remembers its digest.
-                Ok(Ack::DigestMismatch | Ack::ProducerClosed) if delivery == Delivery::Repeated => {
-                    return Ok(());
+                Ok(ack @ (Ack::DigestMismatch | Ack::ProducerClosed))
+                    if delivery == Delivery::Repeated =>
+                {
+                    return Ok(Some(ack));
                 }
                 Ok(Ack::OutOfSequence(from)) if self.may_have_lost(message) => {
                     if self.declare_gap(from, message).await {
@@ -464,12 +472,12 @@ impl ShardSender {
                 }
                 Ok(ack @ (Ack::DigestMismatch | Ack::ProducerClosed)) => {
                     if self.drops_rejected(message, &format!("{ack:?}"), &mut attempts) {
-                        return Ok(());
+                        return Ok(None);
                     }
                 }
                 Err(reason @ ProposeError::Malformed { .. }) => {
                     if self.drops_rejected(message, &reason.to_string(), &mut attempts) {
-                        return Ok(());
+                        return Ok(None);
                     }
                 }
                 // Each message is sent after the one before was acknowledged. So a gap means that
