@@ -44,6 +44,10 @@ impl AllowedLosses {
         Ok(AllowedLosses { regions: endangered, losses, clock_error_ms })
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.losses.is_empty()
+    }
+
     /// Whether all data of a region has to be there.
     pub(crate) fn is_intact(&self, region: &str) -> bool {
         !self.regions.contains(region)

@@ -221,8 +221,10 @@ impl World {
             &self.clients.metrics_oracle.borrow(),
             allowed_losses,
         )?;
+        let has_losses = !allowed_losses.is_empty();
         for core in self.cores.in_use() {
-            invariants::metric_rates_are_exact(core.handle().series, &held, complete_to_ms).await?;
+            let source = core.handle().series;
+            invariants::metric_rates_are_exact(source, &held, complete_to_ms, has_losses).await?;
         }
         Ok(())
     }

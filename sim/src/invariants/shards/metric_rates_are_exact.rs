@@ -20,11 +20,13 @@ const STEPS: i64 = 12;
 type Points = BTreeMap<(String, i64), f64>;
 
 /// Asks for the last minutes, and for those around the midnights that have samples. `held` has been
-/// compared with what the clients have sent.
+/// compared with what the clients have sent. A reported loss may have taken a day's labels of samples
+/// that are there (decision 0084), so with `has_losses` only the deltas are checked.
 pub(crate) async fn metric_rates_are_exact(
     source: SpanSeries,
     held: &HeldMetrics,
     complete_to_ms: i64,
+    has_losses: bool,
 ) -> Result<(), Violation> {
     let midnight_ms = complete_to_ms / DAY_MS * DAY_MS;
     for end in [complete_to_ms, midnight_ms + 60_000, midnight_ms - DAY_MS + 60_000] {
@@ -36,7 +38,9 @@ pub(crate) async fn metric_rates_are_exact(
         let steps = ending(end - between(0..2) as i64 * 700, one_of([7_000, 10_000, 20_000]));
         let query = format!("sum by ({label}) (rate({SAMPLE_METRIC}[{range_ms}ms]))");
         let answered = answer(&source, &query, label, steps).await?;
-        compare(&query, &sample_rates(held, label, steps, range_ms), &answered)?;
+        if !has_losses {
+            compare(&query, &sample_rates(held, label, steps, range_ms), &answered)?;
+        }
 
         let steps = ending(end, one_of([WINDOW_MS, 3 * WINDOW_MS]));
         let query = format!("sum by ({QUEUE}) (increase({DELTA_METRIC}[{range_ms}ms])) > 0");
