@@ -41,7 +41,7 @@ pub struct Precision<'a> {
 impl View {
     /// Divides a range into parts, and returns the groups that may match in each. They are
     /// operation sums where possible, and otherwise label sets. A group must be read only for
-    /// its part.
+    /// its part. There is only one part if no operation sums are used.
     ///
     /// The caller must add up all groups that differ only in
     /// [`CHURNING_LABELS`](tributary_model::CHURNING_LABELS), and must not need counters or a

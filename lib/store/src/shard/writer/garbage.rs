@@ -13,7 +13,7 @@ use tributary_disk::{Batch, DeletedRange, KeyRange};
 
 use crate::family;
 use crate::family::commit::StateRow;
-use crate::run::{Run, RunRows};
+use crate::run::{Content, Run, RunRows};
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::storage::database::Database;
@@ -69,7 +69,11 @@ impl Garbage {
         let rows = run.rows();
         if rows.is_archived {
             self.undeleted.push(rows);
-            self.undeleted_bytes = self.undeleted_bytes.saturating_add(run.bytes());
+            // These alternate with the parts of their index, which are retired next. Deleting them
+            // before would rewrite their file once for each day.
+            if !matches!(run.content, Content::OperationSums { .. }) {
+                self.undeleted_bytes = self.undeleted_bytes.saturating_add(run.bytes());
+            }
         } else if is_reclaimed {
             let (from, to) = rows.all();
             let (first, last) = self.recent_range.take().unwrap_or_else(|| rows.all());
