@@ -213,4 +213,5 @@ def kept_folder(data_set, scratch):
     """The folder that keeps a data set in the format that the binary writes."""
     with Server(scratch / "format", config={"store": {"shards": 1}}) as server:
         server.start()
+        server.stop()  # A new core raises the format while it starts.
         return data_set.folder() / f"tributary-format-{(server.data / 'FORMAT').read_text().strip()}"

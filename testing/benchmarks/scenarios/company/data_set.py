@@ -72,7 +72,7 @@ class DataSet:
 
 
 REGIONS = "eu", "us", "ap"
-OF_A_DAY = "total", "idle", "rates", "p99", "pages", "others", "label-sets", "sizes", "refusals"
+OF_A_DAY = "total", "idle", "rates", "recording-rules", "p99", "pages", "others", "label-sets", "sizes", "refusals"
 OF_A_MONTH = "total", "idle", "rates", "pages", "others", "detection", "sizes"
 
 DAY_SET = DataSet(500, operations=60, pods=6, spans_per_second=1000, seconds=DAY, otlp_seconds=HOUR, parts=OF_A_DAY)
@@ -96,7 +96,7 @@ YEAR_SET = DataSet(
     seconds=400 * DAY,
     otlp_seconds=10 * MINUTE,
     detailed_seconds=2 * HOUR,
-    parts=("ageing", "total", "sizes"),
+    parts=("ageing", "operations", "total", "sizes"),
 )
 TINY = {"services": 10, "operations": 12, "pods": 2, "spans_per_second": 10, "otlp_seconds": MINUTE}
 
