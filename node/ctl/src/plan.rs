@@ -16,7 +16,7 @@ use crate::table::size;
 const DECODED: [(&str, &str); 6] = [
     ("windows", "windows"),
     ("fiveMinuteSums", "five-minute sums"),
-    ("hourSums", "hourly sums"),
+    ("hourSums", "sums of hours or days"),
     ("minuteRollups", "minute rollups"),
     ("hourRollups", "hourly rollups"),
     ("samples", "stored samples"),

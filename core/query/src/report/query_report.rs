@@ -31,7 +31,8 @@ pub struct ReadReport {
     /// The number of the scan in the plan of a PromQL query.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scan: Option<usize>,
-    /// What span metrics were read from: "aggregates", "label sets" or "aggregates and label sets".
+    /// What span metrics were read from: "aggregates", "label sets", "aggregates and label sets" or
+    /// "operation sums and label sets".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// Why label sets were read.

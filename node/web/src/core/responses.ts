@@ -549,7 +549,8 @@ selector: string,
  */
 scan?: number,
 /**
- * What span metrics were read from: "aggregates", "label sets" or "aggregates and label sets".
+ * What span metrics were read from: "aggregates", "label sets", "aggregates and label sets" or
+ * "operation sums and label sets".
  */
 source?: string,
 /**

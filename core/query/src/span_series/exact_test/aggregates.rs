@@ -137,6 +137,22 @@ async fn delete_sends_only_its_services_and_its_period_to_the_label_sets() {
     assert_eq!(found, [OF_AGGREGATES, OF_AGGREGATES, OF_LABEL_SETS, OF_LABEL_SETS]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn report_says_when_operation_sums_are_read() {
+    let world = world(&[member("cart")], &Vec::from_iter((0..9).map(|day| day * DAY_S + 60))).await;
+    world.compact().await;
+    let source = world.source();
+    for (shift_s, expected) in [(0, "operation sums and label sets"), (HOUR_S, "label sets")] {
+        let recording = recording();
+        let days = steps(DAY_S + shift_s, 6 * DAY_S + shift_s, DAY_S);
+        let asked = values(&source, "sum by (span_name) (increase($calls_total[1d]))", days);
+        assert_eq!(asked.instrument(recording.span()).await, [OF_LABEL_SETS; 6]);
+        let sources =
+            Vec::from_iter(recording.report().reads.into_iter().filter_map(|of| of.source));
+        assert_eq!(sources, [expected]);
+    }
+}
+
 /// A store with one span of `member`, and a stored series of the calls that has its labels and
 /// these. The stored series rises by 6 in the same minute.
 async fn with_stored_series(member: &Group, more: &[(&str, &str)]) -> World {

@@ -85,6 +85,7 @@ async fn difference_of_counters_warns_only_where_series_have_begun_or_ended() {
     for query in [
         "sum(X) - sum(X offset 1d)",
         "sum(X - X offset 1d)",
+        r#"sum(X) - sum($latency_count{service_name="cart"} offset 1d)"#,
         "sum(X) - sum(last_over_time(X[5m] offset 1d))",
         "sum(X) - sum(X @ start())",
         "increase(sum(X)[1d:10m])",

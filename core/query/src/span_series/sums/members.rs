@@ -10,6 +10,7 @@ use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, Precision,
 use super::deleted::Periods;
 use super::output_index::{GroupFields, OutputIndex, Outputs};
 use super::planner::allows_operation_sums;
+use super::reason::NeedsLabelSets;
 use super::request::{Origin, SumsRequest, Target};
 use crate::source::{SourceError, TimeMs};
 use crate::span_series::requested_series::RequestedSeries;
@@ -213,7 +214,11 @@ impl<'a> Search<'a> {
             found.push((whole, aggregates.await?));
             label_set_range = self.periods.touched_time();
         } else if allows_operation_sums(request) {
-            return view.find_operations(tenant, selector, whole, self.precision).await;
+            let parts = view.find_operations(tenant, selector, whole, self.precision).await?;
+            if parts.len() > 1 {
+                NeedsLabelSets::PartsOfDays.report();
+            }
+            return Ok(parts);
         }
         if let Some(TimeRange { from_ms, to_ms }) = label_set_range {
             found

@@ -25,7 +25,7 @@ pub(in crate::span_series) enum NeedsLabelSets {
     OtherFunction,
     #[error(
         "the aggregates lack the label {0}: neither group nor filter by it, or select fewer \
-         services"
+         services; by operation over many days, use steps and ranges of whole days in UTC"
     )]
     Label(String),
     #[error(
@@ -33,6 +33,12 @@ pub(in crate::span_series) enum NeedsLabelSets {
          `query.prometheus_semantics` off, or select fewer services"
     )]
     Samples,
+    /// Operation sums are read too, for all other days.
+    #[error(
+        "operation sums do not serve the days inside which a range begins or ends, nor those that \
+         have changed lately: if that is slow, let the steps end at midnight UTC"
+    )]
+    PartsOfDays,
     /// The aggregates are read too, for all other services and periods.
     #[error(
         "spans of {0} were deleted in or near this time range: if that makes it slow, leave out \
@@ -66,6 +72,7 @@ impl NeedsLabelSets {
         let (source, label) = match self {
             NeedsLabelSets::Label(label) => ("label sets", Some(label.as_str())),
             NeedsLabelSets::Deletes(_) => ("aggregates and label sets", None),
+            NeedsLabelSets::PartsOfDays => ("operation sums and label sets", None),
             NeedsLabelSets::NoAggregates
             | NeedsLabelSets::OtherFunction
             | NeedsLabelSets::Samples => ("label sets", None),
@@ -87,6 +94,7 @@ mod tests {
             NeedsLabelSets::OtherFunction,
             NeedsLabelSets::Label("span_name".into()),
             NeedsLabelSets::Samples,
+            NeedsLabelSets::PartsOfDays,
             NeedsLabelSets::Deletes("`cart`".into()),
         ];
         let texts = reasons.iter().map(ToString::to_string).chain([scan::REASON.into()]);
