@@ -184,7 +184,7 @@ async fn raise_format(groups: &RaftGroups, disk: &dyn Disk) {
         sleep(FORMAT_BACKOFF).await;
     }
     groups.has_raised_format.store(true, Ordering::Relaxed);
-    pending().await
+    pending::<()>().await;
 }
 
 /// Gives the empty replicas of a new cluster their members. Every later replica is a copy.

@@ -15,7 +15,7 @@ use crate::definition::EncodedGroups;
 use crate::delete::TimeRange;
 use crate::family::{DAY, DAY_MS, Day};
 use crate::group_selector::GroupSelector;
-use crate::run::SeriesKind;
+use crate::run::{Run, SeriesKind};
 use crate::shard::model::view::View;
 
 /// Operation sums are read for at least so many days in a row. The index of a month names each
@@ -91,7 +91,7 @@ impl View {
         let days = Day::of(whole_days.from_ms + 1)..=Day::of(whole_days.to_ms);
         // Only days with data are looked at, since a query may cover thousands of years.
         let parts = self.catalogue.parts_of(tenant, SeriesKind::Groups, &days);
-        let mut with_data = BTreeSet::from_iter(parts.iter().map(|part| part.day()));
+        let mut with_data = BTreeSet::from_iter(parts.iter().map(Run::day));
         with_data.extend(in_head.range(days));
         let mut follows_sums = false;
         for day in with_data {
