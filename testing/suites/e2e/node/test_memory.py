@@ -2,6 +2,7 @@
 
 from testing.harness import otlp
 from testing.harness.server import Server, quick
+from testing.harness.waiting import eventually
 
 MIB = 1 << 20
 
@@ -15,6 +16,8 @@ def test_budgets_follow_the_setting_and_consumers_account_for_the_resident_memor
         assert limits == {"total": 2048 * MIB, "hard": 1536 * MIB, "soft": 1280 * MIB}
         assert server.counters_by("tributary_memory_budget_bytes", "consumer")["block_cache"] == 136 * MIB
 
+        # The edge measures its label sets at intervals, and not for each request.
+        eventually(lambda: server.counters_by("tributary_memory_bytes", "consumer")["label_sets"])
         used = server.counters_by("tributary_memory_bytes", "consumer")
         resident = server.memory_mib("VmRSS") * MIB
         assert all(used[consumer] > 0 for consumer in ("label_sets", "native", "program")), used
