@@ -79,7 +79,12 @@ impl CoreRegistry {
             }
         }
         info!(core = member.name, address = member.address, "a core asks to join the cluster");
-        Ok(self.cluster.change(MetadataCommand::PutCore { id, member }).await?)
+        match self.cluster.change(MetadataCommand::PutCore { id, member }).await {
+            // The core has missed the response to its first request, and was drained or replaced
+            // since. The membership tells it which, as it tells any other core.
+            Err(ChangeError::Refused(Rejection::CoreLeft(_))) => Ok(()),
+            changed => Ok(changed?),
+        }
     }
 
     /// Declares a core lost that has been silent for `cluster.replace_after`. Only the leader of

@@ -48,6 +48,21 @@ pub(super) async fn a_dead_core_is_replaced_and_returns_under_a_new_id(cores: &C
     assert_ne!(second.id(), old_id);
 }
 
+pub(super) async fn a_core_is_replaced_before_it_knows_that_it_has_joined(cores: &Cores) {
+    let [first, _, _, fourth, ..] = &cores.all;
+    let id_of_fourth = || first.handle().cluster.membership().id_of("core-4");
+    cores.install(fourth, Some(cores.token_for("core-4", true).await)).await;
+    while id_of_fourth().is_none() {
+        sleep(Duration::from_micros(100)).await;
+    }
+    fourth.machine.lose_power();
+    let old_id = id_of_fourth();
+    until(|| id_of_fourth().is_none()).await;
+    fourth.start().await;
+    cores.agree_on(3).await;
+    assert_ne!(Some(fourth.id()), old_id);
+}
+
 pub(super) async fn a_core_is_not_removed_while_it_runs_or_is_needed(cores: &Cores) {
     let [first, second, third, ..] = &cores.all;
     let remove =

@@ -60,6 +60,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     changes::one_core_grows_to_four_and_is_drained { cores: 1, entries_kept: 0 }
     changes::a_core_with_a_new_disk_replaces_itself {}
     changes::a_dead_core_is_replaced_and_returns_under_a_new_id { cores: 4, replace_after_s: 10 }
+    changes::a_core_is_replaced_before_it_knows_that_it_has_joined { replace_after_s: 10 }
     changes::a_core_is_not_removed_while_it_runs_or_is_needed {}
     changes::all_cores_get_new_addresses_at_once {}
     changes::planned_changes_pause_writes_for_less_than_a_second { cores: 4 }
