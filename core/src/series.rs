@@ -26,6 +26,9 @@ pub(crate) fn local_series(
         let spec = metadata.tenant_registry.tenants.get(tenant);
         spec.and_then(|spec| spec.metrics.bounds_ns.clone()).or_else(|| usual_bounds(tenant))
     });
+    let for_views = cluster.clone();
+    options.views =
+        Arc::new(move |tenant| for_views.metadata().tenant_registry.metric_views(tenant));
     let for_awaited = cluster.clone();
     options.not_awaited = Arc::new(move || for_awaited.membership().not_awaited());
     let for_scopes = cluster.clone();

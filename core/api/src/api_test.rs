@@ -560,24 +560,6 @@ async fn query_ends_when_its_client_disconnects() {
 }
 
 #[tokio::test]
-async fn empty_answer_names_the_setting_for_other_names() {
-    let world = World::start().await;
-    for (query, preset) in
-        [("traces_spanmetrics_calls_total", "tempo"), ("traces_span_metrics_calls_total", "otel")]
-    {
-        let (_, answer) = world.get(&format!("/api/v1/query?query={query}")).await;
-        assert!(
-            answer["infos"][0]
-                .as_str()
-                .unwrap()
-                .contains(&format!("'span_metric_names: {preset}'"))
-        );
-    }
-    let (_, answer) = world.get("/api/v1/query?query=llm_traces_span_metrics_calls_total").await;
-    assert!(answer.get("infos").is_none(), "{answer}");
-}
-
-#[tokio::test]
 async fn stats_are_added_on_request() {
     let world = World::start().await;
     let time = world.now_ms / 1_000 + 1;

@@ -9,16 +9,19 @@ use futures::FutureExt;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tracing::error;
-use tributary_access::Permission::{self, AnyKey, Observe, Operate, ReadTenants};
+use tributary_access::Permission::{
+    self, AnyKey, ChangeRules, Observe, Operate, ReadRules, ReadTenants,
+};
 use tributary_access::Scope;
-use tributary_http::Methods::{Get, GetOrPost, Post, PostOrPut};
+use tributary_http::Methods::{Delete, Get, GetOrPost, Post, PostOrPut};
 use tributary_http::Routes;
 
 use crate::extensions::{
     admin, audit, cardinality, changes, cluster, incidents, regions, rejections, slos, slow_queries,
 };
 use crate::prometheus::{
-    delete, discover, exemplars, federate, metadata, query, rules, status, syntax, targets, tsdb,
+    delete, discover, exemplars, federate, metadata, query, ruler, rules, status, syntax, targets,
+    tsdb,
 };
 use crate::request::admit::admit;
 use crate::request::error::{ApiError, ApiErrorKind};
@@ -58,7 +61,7 @@ pub fn routes(api: Api) -> Routes {
         .map(|router| router.route_layer(from_fn_with_state(answers, share)));
     let others = admitted(parsing().merge(same_origin(deletes())))
         .merge(statuses())
-        .merge(same_origin(operations()));
+        .merge(same_origin(operations().merge(rule_groups())));
     shared
         .merge(finished(others.map(|router| router.fallback(no_such_path))))
         .map(|router| router.with_state(api.clone()))
@@ -131,10 +134,28 @@ fn operations() -> Routes<Api> {
         .route(Post, "/api/v1/admin/tsdb/scrub", Operate, admin::scrub, "Checks all stored data for damage.")
 }
 
+/// `mimirtool` and Alloy use the first prefix, Grafana the second, and Cortex's tools the third.
+#[rustfmt::skip]
+fn rule_groups() -> Routes<Api> {
+    macro_rules! under {
+        ($prefix:literal) => {
+            Routes::default()
+                .route(Get, $prefix, ReadRules, ruler::list, "Lists the rule groups by namespace, in YAML.")
+                .route(Get, concat!($prefix, "/{namespace}"), ReadRules, ruler::namespace, "Lists the rule groups of a namespace.")
+                .route(Post, concat!($prefix, "/{namespace}"), ChangeRules, ruler::put_group, "Adds or replaces a rule group.")
+                .route(Delete, concat!($prefix, "/{namespace}"), ChangeRules, ruler::delete_namespace, "Deletes a namespace.")
+                .route(Get, concat!($prefix, "/{namespace}/{name}"), ReadRules, ruler::group, "Returns a rule group.")
+                .route(Delete, concat!($prefix, "/{namespace}/{name}"), ChangeRules, ruler::delete_group, "Deletes a rule group.")
+        };
+    }
+    under!("/prometheus/config/v1/rules").merge(under!("/config/v1/rules")).merge(under!("/api/prom/rules"))
+}
+
 /// Counts errors, and refuses what only cores do. If a handler panics, responds with an internal error.
 async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
-    if api.options().edge_view.is_some() && ONLY_ON_CORES.contains(&&*path) {
+    let is_of_ruler = matches!(request.extensions().get(), Some(ReadRules | ChangeRules));
+    if api.options().edge_view.is_some() && (is_of_ruler || ONLY_ON_CORES.contains(&&*path)) {
         let refusal = format!("this is the local copy of an edge: use {path} of a core");
         return ApiError::new(ApiErrorKind::NotFound, refusal).into_response();
     }

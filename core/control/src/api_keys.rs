@@ -3,6 +3,7 @@
 use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope};
 use tributary_admin_proto::{CreateKeyRequest, KeyInfo, RegistryChanged};
 use tributary_model::Tenant;
+use tributary_proto::link::Levels;
 use tributary_raft::Cluster;
 
 use crate::error::ControlError;
@@ -77,8 +78,7 @@ impl ApiKeys {
 
     pub async fn create(&self, request: CreateKeyRequest) -> Result<RegistryChanged, ControlError> {
         let fingerprint = Fingerprint::try_from(request.sha256).map_err(ControlError::invalid)?;
-        let key = read_key(request.key.unwrap_or_default(), self.cluster.now_ms())
-            .map_err(ControlError::invalid)?;
+        let key = self.checked(request.key.unwrap_or_default())?;
         change_registry(
             &self.cluster,
             &self.status,
@@ -90,7 +90,7 @@ impl ApiKeys {
     /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster has it as
     /// it is.
     pub async fn put(&self, fingerprint: Fingerprint, info: KeyInfo) -> Result<(), ControlError> {
-        let key = read_key(info, self.cluster.now_ms()).map_err(ControlError::invalid)?;
+        let key = self.checked(info)?;
         let known = self.cluster.access().tenant_registry().keys.get(&fingerprint).cloned();
         if known.is_none_or(|known| (&known.name, &known.role) != (&key.name, &key.role)) {
             let change = RegistryChange::PutKey { fingerprint, key, replace: true };
@@ -105,6 +105,16 @@ impl ApiKeys {
         change_registry(&self.cluster, &self.status, RegistryChange::RevokeKey { fingerprint })
             .await
     }
+
+    fn checked(&self, info: KeyInfo) -> Result<Key, ControlError> {
+        let has_rules = info.scopes.iter().any(|scope| scope == Scope::Rules.word());
+        if has_rules && self.cluster.membership().level < Levels::RULES_OF_TEAMS {
+            return Err(ControlError::invalid(
+                "release 0.1.0 cannot read the scope rules: first run 'tributary ctl upgrade finish'",
+            ));
+        }
+        read_key(info, self.cluster.now_ms()).map_err(ControlError::invalid)
+    }
 }
 
 fn read_key(info: KeyInfo, created_ms: i64) -> Result<Key, String> {
@@ -117,7 +127,7 @@ fn read_key(info: KeyInfo, created_ms: i64) -> Result<Key, String> {
     }
     let scope = |word: &String| {
         Scope::named(word)
-            .ok_or_else(|| format!("there is no scope {word:?}: give write, read or delete"))
+            .ok_or_else(|| format!("there is no scope {word:?}: give write, read, delete or rules"))
     };
     let tenant = |name: &String| Tenant::new(name).map_err(|error| error.to_string());
     let role = match (is_operator, tenants.is_empty(), scopes.is_empty()) {

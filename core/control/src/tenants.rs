@@ -80,12 +80,25 @@ impl Tenants {
         force: bool,
     ) -> Result<RegistryChanged, ControlError> {
         let tenant_registry = self.cluster.latest_metadata().await?.tenant_registry.clone();
-        let known = tenant_registry.tenants.get(&name).cloned().unwrap_or_default();
-        let spec = Box::new(spec(known.revision));
+        let is_in_use = self.find_in_use(name.as_str()).is_ok();
+        let has_views = self.cluster.membership().level >= Levels::METRIC_VIEWS;
+        let known = tenant_registry.tenants.get(&name).cloned().unwrap_or_else(|| {
+            let has_collector_defaults =
+                if is_in_use { tenant_registry.has_collector_defaults } else { has_views };
+            TenantSpec { has_collector_defaults, ..TenantSpec::default() }
+        });
+        let TenantSpec { revision, has_collector_defaults, .. } = known;
+        let spec = Box::new(TenantSpec { has_collector_defaults, ..spec(revision) });
+        if spec.needs_level_2() && !has_views {
+            return Err(ControlError::Invalid(
+                "release 0.1.0 cannot read some of these settings: first run 'tributary ctl upgrade finish'"
+                    .into(),
+            ));
+        }
         let usual = self.cluster.membership().settings.retention;
         let is_shorter =
             usual.effective(spec.retention).is_shorter_than(usual.effective(known.retention));
-        if is_shorter && !force && self.find_in_use(name.as_str()).is_ok() {
+        if is_shorter && !force && is_in_use {
             return Err(ControlError::ShorterRetention);
         }
         change_registry(&self.cluster, &self.status, RegistryChange::PutTenant { name, spec }).await

@@ -66,7 +66,7 @@ impl Fetcher<'_> {
             || result.rows.iter().any(|rows| !rows.labels.is_empty());
         let others = self.finish(&request, result)?;
         if fine.rows() == 0 {
-            return Ok(of_classic_buckets(statistic, others));
+            return Ok(from_classic_buckets(statistic, others));
         }
         let mut program = vec![Instruction::rows(Operand::Vector(fine))];
         if has_others {
@@ -76,7 +76,7 @@ impl Fetcher<'_> {
             let set = |op, ignored| Op::Set { op, matching: Matching::Ignoring(ignored) }.into();
             program.extend(others);
             program.push(set(SetOp::Unless, vec!["le".into()]));
-            program.extend(of_classic_buckets(statistic, self.finish(&request, all)?));
+            program.extend(from_classic_buckets(statistic, self.finish(&request, all)?));
             program.push(set(SetOp::Or, Vec::new()));
         }
         Ok(program)
@@ -193,7 +193,7 @@ impl Fetcher<'_> {
 }
 
 /// The instructions that compute a statistic of the classic histograms that others compute.
-fn of_classic_buckets(statistic: Statistic, buckets: Vec<Instruction>) -> Vec<Instruction> {
+fn from_classic_buckets(statistic: Statistic, buckets: Vec<Instruction>) -> Vec<Instruction> {
     let (parameters, op) = match statistic {
         Statistic::Quantile(quantile) => (vec![quantile], Op::HistogramQuantile),
         Statistic::Fraction(lower, upper) => (vec![lower, upper], Op::HistogramFraction),

@@ -69,7 +69,8 @@ impl Holds {
         self.earliest(scan, |_| true)
     }
 
-    /// The same for a subquery that has been evaluated, unless it has read only stored samples.
+    /// The time at which the ranges of an evaluated subquery end while they are moved back. `None` if
+    /// it has read only stored samples.
     pub(crate) fn deltas_held_at(&self, scan: &Scan) -> Option<TimeMs> {
         let with_deltas = self.with_deltas.lock();
         self.earliest(scan, |leaf| with_deltas.contains(&leaf.number))

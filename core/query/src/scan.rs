@@ -130,7 +130,7 @@ impl ScanRequest {
     }
 
     /// The request for the deltas, if the source has to compute their function.
-    pub(crate) fn of_deltas(&self) -> Option<AggregateRequest> {
+    pub(crate) fn for_deltas(&self) -> Option<AggregateRequest> {
         let ScanRequest { steps, offset, range_ms, options, .. } = *self;
         let function = match self.function {
             _ if !options.computes_deltas => return None,

@@ -129,10 +129,14 @@ impl<'a> Follower<'a> {
             tenants.extend(present.tenants.keys().cloned());
             for name in tenants {
                 let known = present.tenants.get(&name);
-                let spec = wanted.tenants.get(&name).map(|spec| TenantSpec {
+                // The copy's own defaults are those of a new cluster.
+                let with_old_defaults =
+                    || (!wanted.has_collector_defaults).then(TenantSpec::default);
+                let spec = wanted.tenants.get(&name).cloned().or_else(with_old_defaults);
+                let spec = spec.map(|spec| TenantSpec {
                     revision: known.map_or(0, |known| known.revision),
                     retention: shortened(spec.retention, longest_ms),
-                    ..spec.clone()
+                    ..spec
                 });
                 let change = match spec {
                     _ if spec.as_ref() == known => continue,

@@ -9,6 +9,8 @@ use tributary_model::{AttributeSum, DEFAULT_DIMENSIONS, Labels, Layout, Sampling
 
 use crate::service_names::ServiceNames;
 
+pub(crate) const NAMESPACE_ATTRIBUTE: &str = "service.namespace";
+
 /// The version of the span processing that a request was counted under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigVersion(pub u64);
@@ -39,6 +41,22 @@ pub struct Config {
     pub max_span_ahead: Duration,
     /// Whether exemplars are collected.
     pub exemplars: bool,
+    /// See [`Config::with_job`].
+    pub has_job: bool,
+}
+
+impl Config {
+    /// Gives all groups the service's namespace, of which queries make the label `job`.
+    #[must_use]
+    pub fn with_job(mut self) -> Self {
+        let of_sums = self.sums.iter_mut().map(|sum| &mut sum.labels);
+        for names in of_sums.chain([&mut self.dimensions]) {
+            if !names.iter().any(|name| name == NAMESPACE_ATTRIBUTE) {
+                names.push(NAMESPACE_ATTRIBUTE.into());
+            }
+        }
+        Config { has_job: true, ..self }
+    }
 }
 
 impl Default for Config {
@@ -57,6 +75,7 @@ impl Default for Config {
             max_span_age: Duration::from_secs(30 * 24 * 3600),
             max_span_ahead: Duration::from_secs(600),
             exemplars: true,
+            has_job: false,
         }
     }
 }

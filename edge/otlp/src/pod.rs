@@ -10,6 +10,19 @@ pub const POD_NAME: &str = "k8s.pod.name";
 pub const POD_UID: &str = "k8s.pod.uid";
 pub const POD_IP: &str = "k8s.pod.ip";
 pub const NAMESPACE: &str = "k8s.namespace.name";
+/// The attributes that a [`Pod`] can add to a resource.
+pub(crate) const POD_ATTRIBUTES: [&str; 10] = [
+    POD_NAME,
+    POD_UID,
+    NAMESPACE,
+    "k8s.node.name",
+    "k8s.deployment.name",
+    "k8s.replicaset.name",
+    "k8s.statefulset.name",
+    "k8s.daemonset.name",
+    "k8s.cronjob.name",
+    "k8s.job.name",
+];
 /// The dimension that stands for the name of a pod's Deployment, StatefulSet, DaemonSet, CronJob or
 /// Job.
 pub const WORKLOAD: &str = "k8s.workload.name";

@@ -32,6 +32,8 @@ pub(crate) struct Tenants {
     pub(crate) access: Arc<Access>,
     /// The walkers of all tenants without span processing of their own.
     usual_walkers: Arc<WalkerPool>,
+    /// The same for those of them that have the label `job`.
+    walkers_with_job: Arc<WalkerPool>,
     pub(crate) groups: Arc<GroupTable>,
     seed: u64,
     known: RwLock<Known>,
@@ -82,13 +84,11 @@ impl Tenants {
         metrics: Arc<EdgeMetrics>,
         dedup: Dedup,
     ) -> Self {
+        let walkers = |config| Arc::new(WalkerPool::new(Arc::new(config), groups.clone(), seed));
         Tenants {
             access: options.access.clone(),
-            usual_walkers: Arc::new(WalkerPool::new(
-                Arc::new(options.config.clone()),
-                groups.clone(),
-                seed,
-            )),
+            usual_walkers: walkers(options.config.clone()),
+            walkers_with_job: walkers(options.config.clone().with_job()),
             groups,
             seed,
             known: RwLock::default(),
@@ -121,13 +121,16 @@ impl Tenants {
             return current.clone();
         }
         let usual = &self.usual_walkers;
-        let config = match tenant_registry.tenants.get(tenant) {
+        let mut config = match tenant_registry.tenants.get(tenant) {
             Some(spec) => with_rules(&usual.config, &spec.metrics),
             None => (*usual.config).clone(),
         };
+        if tenant_registry.metric_views(tenant).has_job {
+            config = config.with_job();
+        }
         let config = Config { names: Arc::new(service_names(tenant_registry, tenant)), ..config };
-        // Walkers that stay keep their caches.
-        let walkers = [usual]
+        // Walkers that stay keep their caches, and tenants with equal settings share them.
+        let walkers = [usual, &self.walkers_with_job]
             .into_iter()
             .chain(earlier.map(|earlier| &earlier.walkers))
             .find(|pool| *pool.config == config)

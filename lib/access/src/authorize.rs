@@ -37,6 +37,11 @@ pub enum Permission {
     Data(Scope),
     /// The scope `read` for each tenant of the request, which may list several, as in `a|b`.
     ReadTenants,
+    /// The scope `read` or `rules` for the tenant of the request, or what `Observe` needs.
+    ReadRules,
+    /// The scope `rules` for the tenant of the request, or what `Operate` needs. The caller counts as
+    /// an operator only in the second case.
+    ChangeRules,
     /// An operator's API key, which may be read-only.
     Observe,
     /// An operator's API key that is not read-only.
@@ -46,7 +51,10 @@ pub enum Permission {
 impl Permission {
     /// Whether each request that needs this permission leaves a record in the audit log.
     pub fn is_audited(self) -> bool {
-        matches!(self, Permission::Operate | Permission::Data(Scope::Delete))
+        matches!(
+            self,
+            Permission::Operate | Permission::ChangeRules | Permission::Data(Scope::Delete)
+        )
     }
 }
 
@@ -102,11 +110,13 @@ pub enum Denied {
     OtherHost,
     #[error("the API key has expired: ask an operator for a new one")]
     Expired,
-    #[error("the API key may not {}: ask an operator for one that may", .0.word())]
+    #[error("the API key lacks the scope {}: ask an operator for one that has it", .0.word())]
     LacksScope(Scope),
     #[error("the credential is for several tenants: name one in the header X-Scope-OrgID")]
     TenantNotNamed,
-    #[error("the API key is not for the tenant that the header X-Scope-OrgID or X-Tenant-ID names")]
+    #[error(
+        "the API key is not for the tenant that the header X-Scope-OrgID or X-Tenant-ID names, or the option --tenant of ctl"
+    )]
     OtherTenant,
     #[error("X-Scope-OrgID or X-Tenant-ID must name one tenant, by 1 to 64 of a-z, 0-9, - and _")]
     InvalidTenant,
@@ -190,7 +200,7 @@ impl Authorizer<'_> {
             (Permission::ReadTenants, None) => {
                 self.for_one(policy, sent, named, Permission::Data(Scope::Read))
             }
-            (Permission::Data(_), Some(_)) => {
+            (Permission::Data(_) | Permission::ReadRules | Permission::ChangeRules, Some(_)) => {
                 self.for_one(policy, sent, None, Permission::AnyKey)?;
                 Err(Denied::SeveralTenants)
             }
@@ -257,7 +267,9 @@ impl Authorizer<'_> {
         named: Option<&str>,
         wanted: Permission,
     ) -> Result<Caller, Denied> {
-        if sent == Some(self.probe_key) && wanted != Permission::Operate {
+        if sent == Some(self.probe_key)
+            && !matches!(wanted, Permission::Operate | Permission::ChangeRules)
+        {
             return Ok(Caller::new(Tenant::system(), true));
         }
         let is_operator = policy != KeyPolicy::Ignored || named.is_none();
@@ -281,7 +293,8 @@ impl Authorizer<'_> {
                 tenant.map_err(|_| Denied::InvalidTenant)?.unwrap_or_default()
             }
         };
-        if tenant.is_system() && wanted != Permission::Data(Scope::Read) {
+        let is_read = matches!(wanted, Permission::Data(Scope::Read) | Permission::ReadRules);
+        if tenant.is_system() && !is_read && !(is_operator && wanted == Permission::ChangeRules) {
             return Err(Denied::SystemTenant);
         }
         Ok(Caller::new(tenant, is_operator))
@@ -325,6 +338,9 @@ impl Authorizer<'_> {
         wanted: Permission,
     ) -> Result<Caller, Denied> {
         let is_operator = roles.iter().any(Role::is_operator);
+        let may_operate = roles.contains(&Role::Operator { is_read_only: false });
+        let any_tenant =
+            || named.map_or(Ok(Tenant::default()), Tenant::new).map_err(|_| Denied::InvalidTenant);
         let with_scope = |scope| self.tenant_registry.tenants_of(roles, scope);
         let pick_with = |scope| match pick(&with_scope(scope), named) {
             Err(_) if roles.iter().all(Role::is_operator) => Err(Denied::OperatorKey),
@@ -335,9 +351,7 @@ impl Authorizer<'_> {
             Permission::Observe | Permission::Operate if !is_operator => {
                 return Err(Denied::NoOperator);
             }
-            Permission::Operate if !roles.contains(&Role::Operator { is_read_only: false }) => {
-                return Err(Denied::ReadOnly);
-            }
+            Permission::Operate if !may_operate => return Err(Denied::ReadOnly),
             Permission::Observe | Permission::Operate => Tenant::system(),
             Permission::AnyKey => {
                 let all = BTreeSet::from_iter(Scope::ALL.into_iter().flat_map(with_scope));
@@ -346,6 +360,16 @@ impl Authorizer<'_> {
             }
             Permission::Data(scope) => pick_with(scope)?,
             Permission::ReadTenants => pick_with(Scope::Read)?,
+            Permission::ReadRules if is_operator => any_tenant()?,
+            Permission::ReadRules => match &with_scope(Scope::Rules) | &with_scope(Scope::Read) {
+                none if none.is_empty() => return Err(Denied::LacksScope(Scope::Rules)),
+                tenants => pick(&tenants, named)?,
+            },
+            Permission::ChangeRules if may_operate => any_tenant()?,
+            Permission::ChangeRules if roles.iter().all(Role::is_operator) => {
+                return Err(Denied::ReadOnly);
+            }
+            Permission::ChangeRules => return Ok(Caller::new(pick_with(Scope::Rules)?, false)),
         };
         Ok(Caller::new(tenant, is_operator))
     }

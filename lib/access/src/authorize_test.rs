@@ -4,8 +4,8 @@ use http::{HeaderMap, HeaderName};
 use tributary_model::Tenant;
 
 use crate::KeyPolicy::{Ignored, Optional, Required};
-use crate::Permission::{Data, Observe, Operate, ReadTenants};
-use crate::Scope::{Delete, Read, Write};
+use crate::Permission::{ChangeRules, Data, Observe, Operate, ReadRules, ReadTenants};
+use crate::Scope::{Delete, Read, Rules, Write};
 use crate::authorize::Authorizer;
 use crate::{
     Denied, Fingerprint, Key, KeyPolicy, Permission, Principal, Role, TenantRegistry, TenantSpec,
@@ -22,6 +22,7 @@ fn tenant_registry() -> TenantRegistry {
         ("of-a", of(&["a"]), None),
         ("of-both", of(&["a", "b"]), Some(11)),
         ("expired", of(&["a"]), Some(10)),
+        ("team", Role::Tenants { tenants: [tenant(&"a")].into(), scopes: [Rules].into() }, None),
         ("operator", Role::Operator { is_read_only: false }, None),
         ("observer", Role::Operator { is_read_only: true }, None),
     ];
@@ -99,6 +100,26 @@ fn a_key_opens_only_its_tenants_and_scopes() {
             ("X-API-Key: observer", Data(Read), Ok("system")),
             ("X-API-Key: observer", Operate, Err(Denied::ReadOnly)),
             ("X-API-Key: probe", Operate, Err(Denied::UnknownKey)),
+        ],
+    );
+}
+
+#[test]
+fn rules_belong_to_their_team_and_to_operators() {
+    check(
+        Required,
+        &[
+            ("X-API-Key: team", ChangeRules, Ok("a")),
+            ("X-API-Key: team", ReadRules, Ok("a")),
+            ("X-API-Key: team", Data(Read), Err(Denied::LacksScope(Read))),
+            ("X-API-Key: team\nX-Scope-OrgID: b", ChangeRules, Err(Denied::OtherTenant)),
+            ("X-API-Key: team\nX-Scope-OrgID: b", ReadRules, Err(Denied::OtherTenant)),
+            ("X-API-Key: of-a", ReadRules, Ok("a")),
+            ("X-API-Key: of-a", ChangeRules, Err(Denied::LacksScope(Rules))),
+            ("X-API-Key: operator\nX-Scope-OrgID: b", ChangeRules, Ok("b")),
+            ("X-API-Key: observer\nX-Scope-OrgID: b", ReadRules, Ok("b")),
+            ("X-API-Key: observer\nX-Scope-OrgID: b", ChangeRules, Err(Denied::ReadOnly)),
+            ("X-API-Key: probe", ChangeRules, Err(Denied::UnknownKey)),
         ],
     );
 }

@@ -43,10 +43,12 @@ pub enum Scope {
     Write,
     Read,
     Delete,
+    /// Read and change the rule files and the SLOs.
+    Rules,
 }
 
 impl Scope {
-    pub const ALL: [Scope; 3] = [Scope::Write, Scope::Read, Scope::Delete];
+    pub const ALL: [Scope; 4] = [Scope::Write, Scope::Read, Scope::Delete, Scope::Rules];
 
     pub fn named(word: &str) -> Option<Scope> {
         Scope::ALL.into_iter().find(|scope| scope.word() == word)
@@ -57,6 +59,7 @@ impl Scope {
             Scope::Write => "write",
             Scope::Read => "read",
             Scope::Delete => "delete",
+            Scope::Rules => "rules",
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_model::{
-    AttributeSum, HaLabels, Limit, LimitExceeded, METRIC_NAME, NativeHistogram, OtlpMetrics,
-    SampleExemplar, Sampling, SpanProcessing, TailSampling, Tenant,
+    AttributeSum, Cutover, HaLabels, Limit, LimitExceeded, METRIC_NAME, MetricNames,
+    NativeHistogram, OtlpMetrics, SampleExemplar, Sampling, SpanProcessing, TailSampling, Tenant,
 };
 
 use crate::cardinality::TemplateMode;
@@ -20,6 +20,18 @@ pub struct TenantSpec {
     pub tail_sampling: Option<TailSampling>,
     pub otlp_metrics: Option<OtlpMetrics>,
     pub ha_pairs: Option<HaLabels>,
+    /// Whether `job` and the cutover are on unless `metrics` says otherwise. The tenant's file does
+    /// not have it: it is false for ever for a tenant that is older than format level 2.
+    pub has_collector_defaults: bool,
+}
+
+impl TenantSpec {
+    /// Whether any of its settings is unknown to release 0.1.0.
+    pub fn needs_level_2(&self) -> bool {
+        let MetricRules { names, job, cutover, spans, .. } = &self.metrics;
+        let has_views = names.is_some() || job.is_some() || cutover.is_some();
+        has_views || spans.needs_level_2() || self.limits.rules.or(self.limits.rule_bytes).is_some()
+    }
 }
 
 /// How long each tier of the tenant's data is kept.
@@ -60,6 +72,10 @@ pub struct Limits {
     pub labels_per_series: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub labels_per_info_series: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_bytes: Option<u64>,
 }
 
 /// The limits that the series of a tenant's remote write requests have to meet.
@@ -87,6 +103,8 @@ impl Limits {
             (Limit::LABEL_VALUE_LENGTH.name, self.label_value_length),
             (Limit::LABELS_PER_SERIES.name, self.labels_per_series),
             (Limit::LABELS_PER_INFO_SERIES.name, self.labels_per_info_series),
+            (Limit::RULES.name, self.rules),
+            (Limit::RULE_BYTES.name, self.rule_bytes),
         ];
         all.into_iter().filter_map(|(name, limit)| Some((name, limit?)))
     }
@@ -147,4 +165,8 @@ pub struct MetricRules {
     pub llm_tokens: Option<bool>,
     /// The tenant's own sums. They replace built-in ones of the same name.
     pub sums: Vec<AttributeSum>,
+    /// These three make the tenant's [views](crate::TenantRegistry::metric_views).
+    pub names: Option<MetricNames>,
+    pub job: Option<bool>,
+    pub cutover: Option<Cutover>,
 }

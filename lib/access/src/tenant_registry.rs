@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_model::{EdgeScope, TailSampling, Tenant};
+use tributary_model::{Cutover, EdgeScope, MetricViews, TailSampling, Tenant};
 use tributary_span_names::{ServiceTemplates, TemplateChanges};
 
 use crate::cardinality::{Restrictions, TemplateMode, TenantTemplates};
@@ -26,6 +26,9 @@ pub struct TenantRegistry {
     pub default_retention: Option<Retention>,
     /// The scope of the edge that has got this part of the tenant registry.
     pub edge_scope: Option<EdgeScope>,
+    /// Takes the place of [`TenantSpec::has_collector_defaults`] for the tenants that were never
+    /// applied. It is true if the cluster has begun at format level 2 or later.
+    pub has_collector_defaults: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,6 +131,18 @@ impl TenantRegistry {
         let own_ms = self.tenants.get(tenant).and_then(|spec| field(spec.retention));
         let default_ms = self.default_retention.and_then(field);
         own_ms.or(default_ms).map_or(Duration::MAX, Duration::from_millis)
+    }
+
+    pub fn metric_views(&self, tenant: &Tenant) -> MetricViews {
+        let spec = self.tenants.get(tenant);
+        let is_on = spec.map_or(self.has_collector_defaults, |spec| spec.has_collector_defaults);
+        let own = spec.map(|spec| &spec.metrics);
+        let usual_cutover = if is_on { Cutover::FirstSpan } else { Cutover::Disabled };
+        MetricViews {
+            names: own.and_then(|own| own.names.clone()).unwrap_or_default(),
+            has_job: own.and_then(|own| own.job).unwrap_or(is_on),
+            cutover: own.and_then(|own| own.cutover).unwrap_or(usual_cutover),
+        }
     }
 
     pub fn sampling(&self, tenant: &Tenant) -> Option<&TailSampling> {

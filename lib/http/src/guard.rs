@@ -47,10 +47,21 @@ impl Guard {
     /// Checks each request for the permission that its route declares. Handlers find a
     /// [`Caller`] and the permission among the extensions of the request.
     pub fn protect(&self, routes: Routes) -> Router {
-        let declared: HashMap<_, _> =
-            routes.table().iter().map(|route| (route.path, route.permission)).collect();
-        let requirement = move |_: &Request, path: &MatchedPath| {
-            declared.get(path.as_str()).copied().unwrap_or(Some(Permission::Operate))
+        let mut declared = HashMap::<_, Vec<_>>::new();
+        routes
+            .table()
+            .iter()
+            .for_each(|route| declared.entry(route.path).or_default().push(*route));
+        let requirement = move |request: &Request, path: &MatchedPath| {
+            let Some(routes) = declared.get(path.as_str()) else {
+                return Some(Permission::Operate);
+            };
+            // No handler runs for any other method.
+            routes
+                .iter()
+                .find(|route| route.methods.has(request.method()))
+                .unwrap_or(&routes[0])
+                .permission
         };
         self.layer(routes.into_unguarded(), Arc::new(requirement))
     }

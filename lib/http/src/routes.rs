@@ -3,6 +3,7 @@
 
 use axum::Router;
 use axum::handler::Handler;
+use axum::http::Method;
 use axum::routing::{MethodFilter, on};
 use tributary_access::Permission;
 
@@ -13,6 +14,19 @@ pub enum Methods {
     Post,
     GetOrPost,
     PostOrPut,
+    Delete,
+}
+
+impl Methods {
+    pub(crate) fn has(self, method: &Method) -> bool {
+        match *method {
+            Method::GET | Method::HEAD => matches!(self, Methods::Get | Methods::GetOrPost),
+            Method::POST => matches!(self, Methods::Post | Methods::GetOrPost | Methods::PostOrPut),
+            Method::PUT => self == Methods::PostOrPut,
+            Method::DELETE => self == Methods::Delete,
+            _ => false,
+        }
+    }
 }
 
 /// The declaration of a route, without its handler.
@@ -55,9 +69,9 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
             Methods::Post => MethodFilter::POST,
             Methods::GetOrPost => MethodFilter::GET.or(MethodFilter::POST),
             Methods::PostOrPut => MethodFilter::POST.or(MethodFilter::PUT),
+            Methods::Delete => MethodFilter::DELETE,
         };
-        // A path has one permission, whatever the method.
-        assert!(self.table.iter().all(|route| route.path != path), "{path} is declared twice");
+        // The router panics if a method of a path is declared twice.
         self.table.push(Route { methods, path, permission: permission.into(), summary });
         Routes { router: self.router.route(path, on(filter, handler)), ..self }
     }

@@ -106,7 +106,9 @@ impl ClusterMetadata {
             )
         };
         let default_retention = Some(membership.settings.retention.into());
-        let tenant_registry = TenantRegistry { default_retention, ..TenantRegistry::first() };
+        let has_collector_defaults = membership.level >= Levels::METRIC_VIEWS;
+        let tenant_registry =
+            TenantRegistry { default_retention, has_collector_defaults, ..TenantRegistry::first() };
         let mut state = ClusterMetadata {
             membership,
             tenant_registry: Arc::new(tenant_registry),

@@ -126,7 +126,7 @@ stored_enum!(MetadataCommand in metadata_command {
     CreateToken { fingerprint, token, now_ms },
     RevokeToken { fingerprint },
     EndRegistration { key, now_ms },
-    PutRuleFiles { files },
+    PutRuleFiles { files, expected },
     BeginRebuild { shard, timeline, core, accepts_loss },
     FinishRebuilds { timelines },
     ChangeBackup { id, change },

@@ -11,7 +11,8 @@ use tributary_access::{
 };
 use tributary_link::pki::{PeerName, TrustedCas};
 use tributary_model::{
-    AttributeSum, Duration, Feed, FeedKind, Rename, Sampling, SpanFilter, SpanProcessing, Tenant,
+    AttributeSum, Cutover, Duration, Feed, FeedKind, MetricNames, Rename, Replacement, Sampling,
+    SpanFilter, SpanProcessing, Tenant,
 };
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
@@ -36,6 +37,8 @@ const LEVELS: Levels = Levels { oldest: 1, newest: 2 };
 #[test]
 fn commands_and_checkpoints_keep_their_bytes() {
     let mut metadata = ClusterMetadata::first(Membership::first(1, core(1), 1, settings(1)));
+    // The line of the checkpoint is older than this field.
+    std::sync::Arc::make_mut(&mut metadata.tenant_registry).has_collector_defaults = false;
     let mut lines = String::new();
     for command in additions().into_iter().chain(access_additions()) {
         lines += &line(&command);
@@ -54,6 +57,7 @@ fn commands_and_checkpoints_keep_their_bytes() {
     for content in [Content::Metadata(Box::new(metadata)), Content::RuleStates(rules)] {
         lines += &line(&Checkpoint { entries: 3, term: 2, node: 1, content });
     }
+    lines.extend(migration_commands().iter().map(line));
     expect_file!["encoding.txt"].assert_eq(&lines);
 }
 
@@ -146,7 +150,13 @@ fn additions() -> Vec<MetadataCommand> {
         ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec: Box::new(tenant()) }),
         ChangeRegistry(restrictions(shop.clone())),
         ChangeRegistry(templates(shop.clone())),
-        put_key("app", Role::Tenants { tenants: [shop].into(), scopes: Scope::ALL.into() }),
+        put_key(
+            "app",
+            Role::Tenants {
+                tenants: [shop].into(),
+                scopes: [Scope::Write, Scope::Read, Scope::Delete].into(),
+            },
+        ),
         put_key("viewer", Role::Operator { is_read_only: true }),
         CreateToken { fingerprint, token: token(false), now_ms: 1 },
         CreateToken { fingerprint: Fingerprint([8; 32]), token: token(true), now_ms: 1 },
@@ -164,7 +174,7 @@ fn additions() -> Vec<MetadataCommand> {
             reason: "it ends".into(),
         }),
         ChangeRollout(RolloutChange::AcquireLock { node: node(), release: "c".into(), now_ms: 6 }),
-        PutRuleFiles { files: [("file".into(), Some("text".into()))].into() },
+        PutRuleFiles { files: [("file".into(), Some("text".into()))].into(), expected: [].into() },
         SkipEntry(SkippedEntry { shard: 1, index: 2, hash: 3 }),
         BeginRebuild { shard: 1, timeline, core: 1, accepts_loss: true },
         backup(BackupChange::BeginBackup { now_ms: 1 }),
@@ -304,6 +314,7 @@ fn tenant() -> TenantSpec {
     let filter = || SpanFilter {
         service: Some("cart".into()),
         span_name: Some("GET".into()),
+        span_kind: None,
         attributes: [("k".into(), "v".into())].into(),
     };
     let metrics = MetricRules {
@@ -313,6 +324,7 @@ fn tenant() -> TenantSpec {
             name_by_conventions: true,
             rename: vec![Rename { from: "a".into(), to: "b".into() }],
             drop: vec![filter()],
+            ..SpanProcessing::default()
         },
         sampling: Sampling {
             attribute: Some("rate".into()),
@@ -330,6 +342,7 @@ fn tenant() -> TenantSpec {
             keep: Some(filter()),
             drop: vec![filter()],
         }],
+        ..MetricRules::default()
     };
     let limits = Limits {
         spans_per_second: Some(1),
@@ -342,6 +355,7 @@ fn tenant() -> TenantSpec {
         label_value_length: Some(7),
         labels_per_series: Some(8),
         labels_per_info_series: Some(9),
+        ..Limits::default()
     };
     let retention = Retention {
         raw_ms: Some(1),
@@ -358,5 +372,33 @@ fn tenant() -> TenantSpec {
         tail_sampling: None,
         otlp_metrics: None,
         ha_pairs: None,
+        has_collector_defaults: false,
     }
+}
+
+/// The commands with the fields for views, span processing and the rules of teams.
+fn migration_commands() -> [MetadataCommand; 2] {
+    let mut spec = TenantSpec { has_collector_defaults: true, ..TenantSpec::default() };
+    spec.limits = Limits { rules: Some(1), rule_bytes: Some(2), ..Limits::default() };
+    spec.metrics.job = Some(false);
+    spec.metrics.cutover = Some(Cutover::At(1500));
+    spec.metrics.names = Some(MetricNames {
+        namespaces: vec!["n".into()],
+        bare: true,
+        span_name_label: Some("operation".into()),
+        listed: vec!["otel".into()],
+    });
+    spec.metrics.spans = SpanProcessing {
+        replace: vec![Replacement { pattern: "a".into(), with: "b".into() }],
+        drop: vec![SpanFilter { span_kind: Some("SPAN_KIND_CLIENT".into()), ..Default::default() }],
+        dimension_globs: vec!["http.*".into()],
+        dimension_defaults: [("k".into(), "v".into())].into(),
+        exclude_dimensions: vec!["span.name".into()],
+        ..SpanProcessing::default()
+    };
+    assert!(spec.needs_level_2() && !tenant().needs_level_2());
+    [
+        ChangeRegistry(RegistryChange::PutTenant { name: Tenant::default(), spec: spec.into() }),
+        PutRuleFiles { files: [].into(), expected: [("file".into(), 7)].into() },
+    ]
 }

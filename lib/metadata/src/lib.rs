@@ -46,7 +46,9 @@ pub use registrations::{Applicant, JoinRejection, Registration, Registrations, T
 pub use rejection::Rejection;
 pub use restored::{RestoredState, Survivors};
 pub use rollout::{Installation, LockRejection, Rollout, RolloutChange, UpgradeLock, archive_of};
-pub use rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
+pub use rule_states::{
+    DocumentChanges, Documents, Evaluator, RuleChange, RuleStates, document_digest,
+};
 pub use settings::{RetentionPolicy, Settings};
 pub use sign_outs::SignOuts;
 pub use topology::{Topology, is_quorum};

@@ -21,7 +21,7 @@ use crate::raft_group_id::RaftGroupId;
 use crate::registrations::{Applicant, JoinRejection, Token};
 use crate::rejection::Rejection;
 use crate::rollout::RolloutChange;
-use crate::rule_states::{DocumentChanges, Documents, put};
+use crate::rule_states::{DocumentChanges, Documents, document_digest, put};
 use crate::settings::Settings;
 use crate::topology::Topology;
 
@@ -115,6 +115,8 @@ pub enum MetadataCommand {
     ChangeRollout(RolloutChange),
     PutRuleFiles {
         files: DocumentChanges,
+        /// The [digests](crate::document_digest) that some files must have now. It needs format level 2.
+        expected: BTreeMap<Arc<str>, u64>,
     },
     /// Makes all replicas of a shard discard the data of an entry.
     SkipEntry(SkippedEntry),
@@ -227,7 +229,9 @@ impl ClusterMetadata {
             }
             MetadataCommand::Join(applicant) => self.join(&applicant)?,
             MetadataCommand::EndRegistration { key, now_ms } => self.end_registration(&key, now_ms),
-            MetadataCommand::PutRuleFiles { files } => self.put_rule_files(files)?,
+            MetadataCommand::PutRuleFiles { files, expected } => {
+                self.put_rule_files(files, &expected)?;
+            }
             MetadataCommand::SkipEntry(entry) => _ = self.membership.skipped_entries.insert(entry),
             MetadataCommand::ChangeRollout(change) => {
                 Arc::make_mut(&mut self.rollout).apply(change, &self.registrations)?;
@@ -316,9 +320,19 @@ impl ClusterMetadata {
         }
     }
 
-    fn put_rule_files(&mut self, changes: DocumentChanges) -> Result<(), Rejection> {
+    fn put_rule_files(
+        &mut self,
+        changes: DocumentChanges,
+        expected: &BTreeMap<Arc<str>, u64>,
+    ) -> Result<(), Rejection> {
         let mut files = Documents::clone(&self.rule_files);
         put(&mut files, changes);
+        let is_expected =
+            |(key, digest): (&Arc<str>, &u64)| document_digest(self.rule_files.get(key)) == *digest;
+        // A command that is applied twice changes nothing the second time.
+        if !expected.iter().all(is_expected) && files != *self.rule_files {
+            return Err(Rejection::RuleFileChanged);
+        }
         if files.iter().map(|(key, file)| key.len() + file.len()).sum::<usize>()
             > MAX_RULE_FILES_BYTES
         {

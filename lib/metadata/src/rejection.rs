@@ -46,6 +46,8 @@ pub enum Rejection {
     CoreNameInUse(String),
     #[error("{0} was removed from the cluster: start it with an empty data folder and a new token")]
     CoreRemoved(String),
+    #[error("others keep changing this rule file: try again")]
+    RuleFileChanged,
     #[error("{0} has left the cluster: start it with an empty data folder")]
     CoreLeft(String),
     #[error("the core is being replaced already: wait until it has joined again under a new id")]

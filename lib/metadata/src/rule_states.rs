@@ -59,6 +59,11 @@ impl RuleStates {
     }
 }
 
+/// A hash by which a command says which document it expects. That of a missing one is zero.
+pub fn document_digest(document: Option<&Bytes>) -> u64 {
+    document.map_or(0, |document| xxhash_rust::xxh3::xxh3_64(document))
+}
+
 pub(crate) fn put(documents: &mut Documents, changes: DocumentChanges) {
     for (key, document) in changes {
         match document {

@@ -9,7 +9,7 @@
 //! - A batch is such a set. It may also have samples whose series are named only by their ids.
 //! - [`Exemplars`] are the slowest spans of each group. They add nothing to the counters.
 //! - [`Naming`] turns a group into metric names and labels. It has no influence on where data is
-//!   stored.
+//!   stored. A tenant's [`MetricViews`] say which namings answer its queries.
 //! - A [`SampleValue`] of a stored series is a float, a [`NativeHistogram`] or a
 //!   [`SampleExemplar`].
 //! - A [`Feed`] summarises the series that an edge has sent lately.
@@ -70,11 +70,14 @@ pub use spans::grid::GRID_NS;
 pub use spans::group::{Group, GroupId, SpanKind, StatusCode};
 pub use spans::layout::{Layout, LayoutId};
 pub use spans::limited_label::{LimitedLabel, OVERFLOW};
-pub use spans::naming::Naming;
+pub use spans::naming::{JOB, Naming, SERVICE_NAMESPACE};
 pub use spans::sampling::{InvalidWeight, Sampling, Weight};
-pub use spans::span_processing::{DEFAULT_DIMENSIONS, Rename, SpanFilter, SpanProcessing};
+pub use spans::span_processing::{
+    DEFAULT_DIMENSIONS, MAX_DIMENSIONS, Rename, Replacement, SpanFilter, SpanProcessing,
+};
 pub use spans::tail_sampling::{Percentage, SamplingPolicy, TailSampling};
 pub use spans::threshold::{Threshold, TraceState};
+pub use spans::views::{Cutover, MetricNames, MetricViews};
 pub use spans::window::{WindowEnd, day_of};
 pub use tenant::{InvalidTenant, Tenant};
 pub use text::duration::{Duration, InvalidDuration};

@@ -3,7 +3,7 @@
 //!
 //! A limit is checked where the request arrives, before the work that it bounds. The limits of a
 //! shard are checked again when an entry is applied, since an edge can be stolen. A tenant's file
-//! can change the first five.
+//! can change the first six, `rules` and `rule_bytes`.
 
 use thiserror::Error;
 
@@ -81,6 +81,11 @@ limits! {
     REGEX_BYTES "regex_bytes" = 16 << 20, "bytes of compiled regular expressions";
     RESULT_LABEL_LENGTH "result_label_length" = 16 << 10, "bytes in a computed label value";
     DELETES "deletes" = 1000, "deletes of a tenant in one shard";
+
+    RULES "rules" = 2000, "rules of a tenant";
+    RULE_BYTES "rule_bytes" = 512 << 10, "bytes in the rule files of a tenant";
+    RULE_GROUP_BYTES "rule_group_bytes" = 512 << 10, "bytes in a rule group";
+    RULE_FILE_NAME_BYTES "rule_file_name_bytes" = 255, "bytes in the name of a rule file";
 
     TEMPLATE_BYTES "template_bytes" = 64 << 10, "bytes in a template or in a text that it computes";
     TEMPLATE_NESTING "template_nesting" = 32, "nested expressions in a template";

@@ -65,6 +65,10 @@ impl DeleteRequest {
         self.naming.encode(&mut w);
         w.signed(self.range.from_ms);
         w.signed(self.range.to_ms);
+        // No tenant has `job` before format level 2.
+        if self.naming.has_job {
+            w.u8(1);
+        }
         w.into_bytes()
     }
 
@@ -80,6 +84,7 @@ impl DeleteRequest {
         let groups = has_groups.then_some(groups);
         let naming = Naming::decode(r)?;
         let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };
+        let naming = Naming { has_job: !r.is_empty() && r.u8()? > 0, ..naming };
         Ok(DeleteRequest { id, tenant, groups, naming, series, range })
     }
 }

@@ -2,8 +2,11 @@
 
 use tributary_model::{Family, METRIC_NAME, Naming};
 
-use crate::matcher::Matcher;
+use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
+
+/// A longer list of services would hardly narrow a search.
+const MAX_SERVICES: usize = 256;
 
 /// Selects groups by the labels that a [`Naming`] gives their fields. Matchers on the metric name
 /// select the families of which they match a metric.
@@ -14,6 +17,8 @@ pub struct GroupSelector<'a> {
     pub(crate) families: Vec<Family>,
     label_matchers: Vec<&'a Matcher>,
     family_matchers: Option<Vec<Matcher>>,
+    /// The matchers on the service that follow from those on `job`.
+    service_matchers: Vec<Matcher>,
 }
 
 impl<'a> GroupSelector<'a> {
@@ -28,6 +33,7 @@ impl<'a> GroupSelector<'a> {
                 .filter(|one| one.name() != METRIC_NAME)
                 .collect(),
             family_matchers: metrics.family_matchers(),
+            service_matchers: matchers.iter().filter_map(|one| services_of(one, naming)).collect(),
             metrics,
         }
     }
@@ -35,6 +41,22 @@ impl<'a> GroupSelector<'a> {
     /// The matchers for the index, in which the key of a group's family has the place of the metric
     /// name. `None` if no group is selected.
     pub(crate) fn index_matchers(&self) -> Option<Vec<&Matcher>> {
-        Some(self.label_matchers.iter().copied().chain(self.family_matchers.as_ref()?).collect())
+        let derived = self.family_matchers.as_ref()?.iter().chain(&self.service_matchers);
+        Some(self.label_matchers.iter().copied().chain(derived).collect())
     }
+}
+
+/// The services that may have the jobs which a matcher names. Namespaces and services can have
+/// slashes of their own.
+fn services_of(matcher: &Matcher, naming: &Naming) -> Option<Matcher> {
+    let jobs = matcher.named_values().filter(|_| naming.is_job(matcher.name()))?;
+    let mut services = Vec::new();
+    for job in jobs {
+        let starts = job.match_indices('/').map(|(slash, _)| slash + 1).chain([0]);
+        services.extend(starts.map(|start| regex_syntax::escape(&job[start..])));
+        if services.len() > MAX_SERVICES {
+            return None;
+        }
+    }
+    Matcher::new(&naming.service, MatchOp::Regex, services.join("|")).ok()
 }

@@ -16,9 +16,10 @@
 //! on standard input.
 
 mod checks;
+mod dimension;
 mod endpoint;
 mod error;
-mod lines;
+
 mod memory;
 mod read;
 mod sections;
@@ -27,6 +28,7 @@ mod size;
 mod tail_sampling;
 mod tenant;
 mod yaml;
+mod yaml_node;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,13 +63,14 @@ pub use settings::change_setting;
 pub use size::Size;
 pub use tenant::TenantFile;
 use yaml::{YamlWriter, section};
+pub use yaml_node::YamlNode;
 
 section! {
     /// The configuration file of a node.
     pub struct Config {
-        /// The names of span metrics and their labels: `tributary`, those of the Collector's span
-        /// metrics connector (`otel`), or those of Tempo's metrics generator (`tempo`). They are
-        /// applied when data is read, so a change also renames old data.
+        /// The names under which span metrics are listed and scraped: `tributary`, those of the
+        /// Collector's span metrics connector (`otel`), or those of Tempo's metrics generator
+        /// (`tempo`). Queries can use all of them, and a change also renames old data.
         pub span_metric_names: Names = Names::Tributary,
         /// The memory that the node may use in total, from which all its budgets derive: a size
         /// such as 8GiB, or a share of the container or machine such as 50%. `auto` is 90%, but an
@@ -205,7 +208,7 @@ fn parse_checked<T: DeserializeOwned>(
     if !invalid.is_empty() {
         return Err(Error::Invalid {
             file: file.to_owned(),
-            values: lines::with_lines(text, invalid),
+            values: yaml_node::with_lines(text, invalid),
         });
     }
     Ok(parsed)

@@ -7,11 +7,13 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_access::{Limits, MetricRules, TemplateMode, TenantSpec};
 use tributary_model::{
-    AttributeSum, Duration, Family, HaLabels, METRIC_NAME, OtlpMetrics, Rename, Sampling,
-    SpanFilter, SpanProcessing, TailSampling, Tenant, Weight,
+    AttributeSum, Cutover, Duration, Family, HaLabels, METRIC_NAME, MetricNames, OtlpMetrics,
+    Rename, Replacement, Sampling, SpanFilter, SpanKind, SpanProcessing, TailSampling, Tenant,
+    Weight,
 };
 
 use crate::checks::{Checks, InvalidValue};
+use crate::dimension::{self, Dimension};
 use crate::sections::edge::{check_attribute, check_attributes};
 use crate::yaml::quoted;
 use crate::{Error, Histogram, Retention, TenantRetention, parse_checked, tail_sampling};
@@ -23,6 +25,8 @@ const MAX_FILTER_ATTRIBUTES: usize = 6;
 /// The most sums of a tenant, and the most different attributes that they read.
 const MAX_SUMS: usize = 16;
 const MAX_SUM_ATTRIBUTES: usize = 32;
+/// The most namespaces of a tenant, and the most views that it lists.
+const MAX_VIEWS: usize = 8;
 /// The most services with a sampling rate of their own.
 const MAX_SAMPLED_SERVICES: usize = 1000;
 
@@ -52,11 +56,21 @@ pub struct TenantFile {
 #[serde(default, deny_unknown_fields)]
 struct Metrics {
     #[serde(skip_serializing_if = "is_default")]
-    dimensions: Option<Vec<String>>,
+    names: Option<MetricNames>,
+    #[serde(skip_serializing_if = "is_default")]
+    job: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    cutover: Option<Cutover>,
+    #[serde(skip_serializing_if = "is_default")]
+    dimensions: Option<Vec<Dimension>>,
+    #[serde(skip_serializing_if = "is_default")]
+    exclude_dimensions: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     histogram: Option<Buckets>,
     #[serde(skip_serializing_if = "is_default")]
     name_by_conventions: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    replace: Vec<Replacement>,
     #[serde(skip_serializing_if = "is_default")]
     rename: Vec<Rename>,
     #[serde(skip_serializing_if = "is_default")]
@@ -103,8 +117,14 @@ impl TenantFile {
             dependencies,
             llm_tokens,
             sums,
+            names,
+            job,
+            cutover,
         } = spec.metrics;
-        let SpanProcessing { name_by_conventions, rename, drop } = spans;
+        let dimensions = dimensions.map(|names| dimension::join(names, &spans));
+        let SpanProcessing {
+            name_by_conventions, replace, rename, drop, exclude_dimensions, ..
+        } = spans;
         let histogram = bounds_ns
             .map(|bounds| Buckets { bounds: bounds.into_iter().map(Duration::ns).collect() });
         TenantFile {
@@ -116,9 +136,14 @@ impl TenantFile {
             otlp_metrics: spec.otlp_metrics,
             ha_pairs: spec.ha_pairs,
             metrics: Metrics {
+                names,
+                job,
+                cutover,
                 dimensions,
+                exclude_dimensions,
                 histogram,
                 name_by_conventions,
+                replace,
                 rename,
                 drop,
                 templates,
@@ -138,9 +163,14 @@ impl TenantFile {
     /// `current_revision` stands in for a revision that the file leaves out.
     pub fn into_spec(self, current_revision: u64) -> TenantSpec {
         let Metrics {
+            names,
+            job,
+            cutover,
             dimensions,
+            exclude_dimensions,
             histogram,
             name_by_conventions,
+            replace,
             rename,
             drop,
             templates,
@@ -151,7 +181,17 @@ impl TenantFile {
             sums,
         } = self.metrics;
         let bounds_ns = histogram.map(|Buckets { bounds }| Histogram { bounds }.bounds_ns());
+        let mut spans = SpanProcessing {
+            name_by_conventions,
+            replace,
+            rename,
+            drop,
+            exclude_dimensions,
+            ..Default::default()
+        };
+        let dimensions = dimensions.map(|all| dimension::split(all, &mut spans));
         TenantSpec {
+            has_collector_defaults: false,
             revision: self.revision.unwrap_or(current_revision),
             retention: self.retention.into(),
             limits: self.limits,
@@ -167,7 +207,10 @@ impl TenantFile {
                 dependencies,
                 llm_tokens,
                 sums,
-                spans: SpanProcessing { name_by_conventions, rename, drop },
+                spans,
+                names,
+                job,
+                cutover,
             },
         }
     }
@@ -209,7 +252,24 @@ impl TenantFile {
 
 impl Metrics {
     fn check(&self, checks: &mut Checks) {
-        check_attributes("dimensions", self.dimensions.as_deref().unwrap_or_default(), checks);
+        if let Some(names) = &self.names {
+            checks.section("names", |checks| check_names(names, checks));
+        }
+        dimension::check(self.dimensions.as_deref().unwrap_or_default(), checks);
+        for name in &self.exclude_dimensions {
+            if !SpanProcessing::EXCLUDABLE.contains(&name.as_str()) {
+                checks.invalid(
+                    "exclude_dimensions",
+                    quoted(name),
+                    "span.name, span.kind or status.code",
+                );
+            }
+        }
+        checks.count("replace", self.replace.len(), 0..=MAX_RULES);
+        for (at, Replacement { pattern, with }) in self.replace.iter().enumerate() {
+            checks.pattern(&format!("replace[{at}].pattern"), pattern);
+            checks.within(&format!("replace[{at}].with"), with.len(), 0..=255);
+        }
         if let Some(Buckets { bounds }) = self.histogram.clone() {
             checks.section("histogram", |checks| Histogram { bounds }.check(checks));
         }
@@ -229,6 +289,36 @@ impl Metrics {
             let found = format!("a list with {} different attributes", attributes.len());
             checks.invalid("drop", found, format!("at most {MAX_FILTER_ATTRIBUTES}"));
         }
+    }
+}
+
+fn check_names(names: &MetricNames, checks: &mut Checks) {
+    let is_word = |name: &str| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name.len() <= 64
+            && name.chars().all(is_allowed)
+    };
+    checks.count("namespaces", names.namespaces.len(), 0..=MAX_VIEWS);
+    for namespace in names.namespaces.iter().filter(|name| !is_word(name) || name.ends_with('_')) {
+        let wanted = "the start of metric names without its last underscore, such as span_metrics. For names without a namespace, set bare: true";
+        checks.invalid("namespaces", quoted(namespace), wanted);
+    }
+    let taken = ["le", "job", "service_name", "span_kind", "status_code"];
+    if let Some(label) =
+        names.span_name_label.as_deref().filter(|of| !is_word(of) || taken.contains(of))
+    {
+        checks.invalid(
+            "span_name_label",
+            quoted(label),
+            "a label that has no other meaning, such as operation",
+        );
+    }
+    checks.count("listed", names.listed.len(), 0..=MAX_VIEWS);
+    for entry in names.listed.iter().take(MAX_VIEWS).filter(|of| names.listed_naming(of).is_none())
+    {
+        let wanted = "tributary, otel, tempo, or the name of a histogram that answers, such as traces_span_metrics_duration_seconds";
+        checks.invalid("listed", quoted(entry), wanted);
     }
 }
 
@@ -288,6 +378,12 @@ fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
             check_attributes("labels", &sum.labels, checks);
             sum.keep.iter().for_each(|filter| check_filter("keep", filter, checks));
             check_filters(&sum.drop, checks);
+            // An edge of release 0.1.0 would ignore the condition.
+            if let Some(kind) =
+                sum.keep.iter().chain(&sum.drop).find_map(|of| of.span_kind.as_ref())
+            {
+                checks.invalid("span_kind", quoted(kind), "this condition only in metrics.drop");
+            }
         });
     }
     let attributes = BTreeSet::from_iter(
@@ -308,10 +404,28 @@ fn check_filters(filters: &[SpanFilter], checks: &mut Checks) {
 
 fn check_filter(path: &str, filter: &SpanFilter, checks: &mut Checks) {
     if is_default(filter) {
-        checks.invalid(path, "a filter for all spans", "service, span_name or attributes");
+        checks.invalid(
+            path,
+            "a filter for all spans",
+            "service, span_name, span_kind or attributes",
+        );
     }
-    for (field, pattern) in [("service", &filter.service), ("span_name", &filter.span_name)] {
+    for (field, pattern) in [
+        ("service", &filter.service),
+        ("span_name", &filter.span_name),
+        ("span_kind", &filter.span_kind),
+    ] {
         checks.pattern(&format!("{path}.{field}"), pattern.as_deref().unwrap_or_default());
+    }
+    if let Some(Ok(pattern)) = filter.span_kind.as_deref().map(SpanProcessing::compile)
+        && !(0..).map_while(SpanKind::from_number).any(|kind| pattern.is_match(kind.name()))
+    {
+        let found = quoted(filter.span_kind.as_deref().unwrap_or_default());
+        checks.invalid(
+            &format!("{path}.span_kind"),
+            found,
+            "a pattern that matches a kind, such as SPAN_KIND_CLIENT",
+        );
     }
     for (name, pattern) in &filter.attributes {
         checks.pattern(&format!("{path}.attributes.{name}"), pattern);
@@ -357,6 +471,26 @@ mod tests {
                 .unwrap_err()
                 .contains("line 2: limit: there is no such field")
         );
+    }
+
+    #[test]
+    fn settings_of_a_collector_survive_the_way_through_the_cluster() {
+        let text = "name: shop\nmetrics:\n  names: { bare: true, listed: [latency] }\n  cutover: 2026-01-02T15:00:00Z\n  \
+                    dimensions: [a, { name: b, default: none }, { glob: 'http.*' }]\n  drop: [{ span_kind: SPAN_KIND_CLIENT }]\n";
+        let file = parse(text).unwrap();
+        let printed = TenantFile::new(&file.name(), file.clone().into_spec(7)).to_yaml();
+        assert_eq!(parse(&printed), Ok(TenantFile { revision: Some(7), ..file }), "{printed}");
+        for (metrics, mistake) in [
+            ("{ names: { listed: [latency] } }", "metrics.names.listed"),
+            ("{ names: { namespaces: [span.metrics] } }", "metrics.names.namespaces"),
+            ("{ cutover: soon }", "give first_span"),
+            ("{ dimensions: [{ nam: a }] }", "the name of an attribute, a mapping"),
+            ("{ drop: [{ span_kind: client }] }", "metrics.drop[0].span_kind"),
+            ("{ exclude_dimensions: [service.name] }", "metrics.exclude_dimensions"),
+        ] {
+            let error = parse(&format!("name: shop\nmetrics: {metrics}")).unwrap_err();
+            assert!(error.contains(mistake), "{error}");
+        }
     }
 
     #[test]

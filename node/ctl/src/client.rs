@@ -57,7 +57,7 @@ pub struct AdminArgs {
     /// File with the CA certificate, instead of the one in the data folder
     #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA_FILE")]
     ca_file: Option<PathBuf>,
-    /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_API_KEY,
+    /// File with an API key, mostly an operator's, or - for standard input. The default is TRIBUTARY_API_KEY,
     /// or else the session of `login`, or the key in the data folder
     #[arg(long, value_name = "FILE")]
     api_key_file: Option<PathBuf>,
@@ -124,8 +124,11 @@ impl AdminArgs {
             let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
             match client.status(StatusRequest {}).await {
                 Ok(status) => Some((position, is_fit(status.get_ref()))),
-                // Without a credential, as during a sign-in, no core says more.
-                Err(error) => Some((position, error.code() == Code::Unauthenticated)),
+                // Without an operator's credential, as during a sign-in, no core says more.
+                Err(error) => Some((
+                    position,
+                    [Code::Unauthenticated, Code::PermissionDenied].contains(&error.code()),
+                )),
             }
         };
         let mut probes: FuturesUnordered<_> = self.addresses().enumerate().map(probe).collect();

@@ -45,7 +45,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     ];
     let parameters =
         given.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect();
-    let request = of.reading(ExplainRequest { tenant: tenant.clone(), parameters })?;
+    let request = of.request(ExplainRequest { tenant: tenant.clone(), parameters })?;
     let answer: Value =
         serde_json::from_str(&admin.call(async |core| core.explain(request).await).await?.json)?;
     let [incidents, causes] =

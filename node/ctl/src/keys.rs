@@ -50,7 +50,7 @@ pub struct CreateArgs {
     )]
     tenants: Vec<String>,
     /// What the key may do with that data
-    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', value_parser = ["write", "read", "delete"])]
+    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', value_parser = ["write", "read", "delete", "rules"])]
     scopes: Vec<String>,
     /// Creates an operator key: an API key that administers the cluster and belongs to no tenant
     #[arg(long, conflicts_with_all = ["tenants", "scopes"])]

@@ -9,6 +9,7 @@ mod cardinality;
 mod client;
 mod cluster;
 mod explain;
+mod http_api;
 mod import;
 mod keys;
 mod login;

@@ -50,7 +50,7 @@ pub(crate) async fn run(PlanArgs { query, from, to, step, of }: PlanArgs) -> Res
         None => parameters.push(("time", end)),
     }
     let parameters = parameters.into_iter().map(|(name, value)| (name.into(), value)).collect();
-    let request = of.reading(PlanQueryRequest { tenant: of.tenant.clone(), parameters })?;
+    let request = of.request(PlanQueryRequest { tenant: of.tenant.clone(), parameters })?;
     let planned = of.admin.call(async |core| core.plan_query(request).await).await?;
     let stats: Value = serde_json::from_str(&planned.json)?;
     match of.admin.output {

@@ -30,8 +30,8 @@ pub struct TenantArgs {
 }
 
 impl TenantArgs {
-    /// A request that reads the tenant's data, which is authorized as one over HTTP is.
-    pub(crate) fn reading<T>(&self, message: T) -> Result<tonic::Request<T>> {
+    /// A request for the tenant's data or rules, which is authorized as one over HTTP is.
+    pub(crate) fn request<T>(&self, message: T) -> Result<tonic::Request<T>> {
         let tenant = &self.tenant;
         let named =
             tenant.parse().with_context(|| format!("{tenant:?} is not the name of a tenant"))?;
@@ -43,7 +43,7 @@ impl TenantArgs {
 
 #[derive(Subcommand)]
 pub enum RuleCommand {
-    /// Uploads Prometheus rule files to the cluster. Each replaces the file with the same path
+    /// Uploads Prometheus rule files or PrometheusRule resources to the cluster. Each replaces the file with the same path
     Apply {
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
@@ -107,7 +107,8 @@ pub struct BackfillArgs {
 
 pub(crate) async fn run(command: RuleCommand) -> Result<()> {
     match command {
-        RuleCommand::Apply { files, of: TenantArgs { tenant, admin } } => {
+        RuleCommand::Apply { files, of } => {
+            let TenantArgs { tenant, admin } = &of;
             let files = check(&files).context("no file was applied")?;
             let lines = String::from_iter(files.iter().map(|(file, rules)| {
                 format!("applied {} to the tenant {tenant} (rules: {rules})\n", file.name)
@@ -117,9 +118,8 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
                 .into_iter()
                 .map(|(file, _)| RuleFile { name: file.name, yaml: file.text })
                 .collect();
-            admin
-                .call(async |core| core.apply_rules(ApplyRulesRequest { tenant, files }).await)
-                .await?;
+            let request = of.request(ApplyRulesRequest { tenant: tenant.clone(), files })?;
+            admin.call(async |core| core.apply_rules(request).await).await?;
             match admin.output {
                 Output::Json => print_json(&json!({ "applied": names })),
                 Output::Table => print!("{lines}"),
@@ -135,17 +135,17 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
             }
             (answer, Output::Table) => print_list(&answer),
         },
-        RuleCommand::Show { file, of: TenantArgs { tenant, admin } } => {
-            let request = GetRuleFileRequest { tenant, name: file };
-            let file = admin.call(async |core| core.get_rule_file(request).await).await?;
-            print_file(&file.yaml, admin.output)?;
+        RuleCommand::Show { file, of } => {
+            let request =
+                of.request(GetRuleFileRequest { tenant: of.tenant.clone(), name: file })?;
+            let file = of.admin.call(async |core| core.get_rule_file(request).await).await?;
+            print_file(&file.yaml, of.admin.output)?;
         }
-        RuleCommand::Delete { files, of: TenantArgs { tenant, admin } } => {
+        RuleCommand::Delete { files, of } => {
             let names = files.iter().map(|file| file.trim_start_matches("./").into()).collect();
-            admin
-                .call(async |core| core.delete_rules(DeleteRulesRequest { tenant, names }).await)
-                .await?;
-            match admin.output {
+            let request = of.request(DeleteRulesRequest { tenant: of.tenant.clone(), names })?;
+            of.admin.call(async |core| core.delete_rules(request).await).await?;
+            match of.admin.output {
                 Output::Json => print_json(&json!({ "deleted": files })),
                 Output::Table => files.iter().for_each(|file| println!("deleted {file}")),
             }
@@ -161,8 +161,9 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
     Ok(())
 }
 
-async fn list(TenantArgs { tenant, admin }: &TenantArgs) -> Result<ListRulesResponse> {
-    admin.call(async |core| core.list_rules(RulesOfTenant { tenant: tenant.clone() }).await).await
+async fn list(of: &TenantArgs) -> Result<ListRulesResponse> {
+    let request = of.request(RulesOfTenant { tenant: of.tenant.clone() })?;
+    of.admin.call(async |core| core.list_rules(request).await).await
 }
 
 async fn backfill(

@@ -29,21 +29,20 @@ pub enum SloCommand {
 
 pub(crate) async fn run(command: SloCommand) -> Result<()> {
     match command {
-        SloCommand::Apply { file, of: TenantArgs { tenant, admin } } => {
-            let request = ObjectivesFile { tenant, yaml: read_file(&file)?.text };
-            let applied = admin.call(async |core| core.apply_objectives(request).await).await;
+        SloCommand::Apply { file, of } => {
+            let yaml = read_file(&file)?.text;
+            let request = of.request(ObjectivesFile { tenant: of.tenant.clone(), yaml })?;
+            let applied = of.admin.call(async |core| core.apply_objectives(request).await).await;
             applied.with_context(|| format!("{} was not applied", file.display()))?;
-            match admin.output {
+            match of.admin.output {
                 Output::Json => print_json(&json!({ "applied": [file.to_string_lossy()] })),
                 Output::Table => println!("applied {}", file.display()),
             }
         }
-        SloCommand::Show(TenantArgs { tenant, admin }) => {
-            let yaml = admin
-                .call(async |core| core.get_objectives(RulesOfTenant { tenant }).await)
-                .await?
-                .yaml;
-            print_file(if yaml.is_empty() { DEFAULTS } else { &yaml }, admin.output)?;
+        SloCommand::Show(of) => {
+            let request = of.request(RulesOfTenant { tenant: of.tenant.clone() })?;
+            let yaml = of.admin.call(async |core| core.get_objectives(request).await).await?.yaml;
+            print_file(if yaml.is_empty() { DEFAULTS } else { &yaml }, of.admin.output)?;
         }
     }
     Ok(())

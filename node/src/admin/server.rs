@@ -18,7 +18,7 @@ use tributary_config::{Config, change_setting};
 use tributary_core::CoreHandle;
 use tributary_model::Tenant;
 use tributary_oidc::SignIn;
-use tributary_rules::FileChange;
+use tributary_rules::{Author, FileChange};
 
 use super::archive::Archive;
 use super::login::LoginService;
@@ -232,28 +232,32 @@ impl Admin for AdminService {
     }
 
     async fn apply_rules(&self, request: Request<ApplyRulesRequest>) -> Answer<RulesChanged> {
-        let ApplyRulesRequest { tenant, files } = request.into_inner();
-        let files = files
+        let (tenant, author) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
+        let files = request
+            .into_inner()
+            .files
             .into_iter()
             .map(|RuleFile { name, yaml }| FileChange { name, text: yaml })
             .collect();
-        self.core.rules.apply(&self.tenant(&tenant)?, files).await.map_err(status)?;
+        self.core.rules.apply(&tenant, author, files).await.map_err(status)?;
         Ok(Response::new(RulesChanged {}))
     }
 
     async fn list_rules(&self, request: Request<RulesOfTenant>) -> Answer<ListRulesResponse> {
-        Ok(Response::new(rules::list(&self.core.rules, &self.tenant(&request.get_ref().tenant)?)))
+        let (tenant, _) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
+        Ok(Response::new(rules::list(&self.core.rules, &tenant)))
     }
 
     async fn get_rule_file(&self, request: Request<GetRuleFileRequest>) -> Answer<RuleFile> {
-        let GetRuleFileRequest { tenant, name } = request.into_inner();
-        let yaml = self.core.rules.file(&self.tenant(&tenant)?, &name).map_err(status)?;
+        let (tenant, _) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
+        let name = request.into_inner().name;
+        let yaml = self.core.rules.file(&tenant, &name).map_err(status)?;
         Ok(Response::new(RuleFile { name, yaml }))
     }
 
     async fn delete_rules(&self, request: Request<DeleteRulesRequest>) -> Answer<RulesChanged> {
-        let DeleteRulesRequest { tenant, names } = request.into_inner();
-        self.core.rules.delete(&self.tenant(&tenant)?, &names).await.map_err(status)?;
+        let (tenant, author) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
+        self.core.rules.delete(&tenant, author, &request.get_ref().names).await.map_err(status)?;
         Ok(Response::new(RulesChanged {}))
     }
 
@@ -265,15 +269,19 @@ impl Admin for AdminService {
     }
 
     async fn apply_objectives(&self, request: Request<ObjectivesFile>) -> Answer<RulesChanged> {
-        let ObjectivesFile { tenant, yaml } = request.into_inner();
-        self.core.rules.apply_objectives(&self.tenant(&tenant)?, yaml).await.map_err(status)?;
+        let (tenant, author) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
+        self.core
+            .rules
+            .apply_objectives(&tenant, author, request.into_inner().yaml)
+            .await
+            .map_err(status)?;
         Ok(Response::new(RulesChanged {}))
     }
 
     async fn get_objectives(&self, request: Request<RulesOfTenant>) -> Answer<ObjectivesFile> {
-        let tenant = request.into_inner().tenant;
-        let yaml = self.core.rules.objectives_text(&self.tenant(&tenant)?).map_err(status)?;
-        Ok(Response::new(ObjectivesFile { tenant, yaml }))
+        let (tenant, _) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
+        let yaml = self.core.rules.objectives_text(&tenant).map_err(status)?;
+        Ok(Response::new(ObjectivesFile { tenant: tenant.to_string(), yaml }))
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Answer<Explanation> {
@@ -379,6 +387,20 @@ impl AdminService {
         Ok(caller.tenant.clone())
     }
 
+    /// Checks that the caller may use the rules of the tenant that a request names.
+    fn owner_of_rules<T>(
+        &self,
+        request: &Request<T>,
+        named: &str,
+    ) -> Result<(Tenant, Author), Status> {
+        let caller = request.extensions().get::<Caller>().expect("the guard adds it");
+        if caller.is_operator {
+            Ok((self.tenant(named)?, Author::Operator))
+        } else {
+            Ok((self.tenant_to_read(request, named)?, Author::Team))
+        }
+    }
+
     fn tenant_file(&self, name: &str) -> Answer<TenantFile> {
         let (tenant, spec) = self.core.control.tenants.get(name).map_err(status)?;
         Ok(Response::new(TenantFile {
@@ -406,9 +428,15 @@ pub(crate) fn permission_of(path: &str) -> Option<Permission> {
         Some((
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
-            | "GetCa" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives"
-            | "ListBackups" | "GetCardinality" | "ListTemplates" | "ListAudit",
+            | "GetCa" | "GetRollout" | "ListBackups" | "GetCardinality" | "ListTemplates"
+            | "ListAudit",
         )) => Some(Permission::Observe),
+        Some(("Admin", "ListRules" | "GetRuleFile" | "GetObjectives")) => {
+            Some(Permission::ReadRules)
+        }
+        Some(("Admin", "ApplyRules" | "DeleteRules" | "ApplyObjectives")) => {
+            Some(Permission::ChangeRules)
+        }
         Some(("Admin", "Explain" | "PlanQuery")) => Some(Permission::Data(Scope::Read)),
         Some(_) | None => Some(Permission::Operate),
     }

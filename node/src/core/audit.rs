@@ -34,10 +34,10 @@ async fn audit(State(cluster): State<Cluster>, mut request: Request, next: Next)
     let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
     let (unnamed, section) = match permission {
         None => ("node", AuditOwner::Nodes),
-        Some(Permission::Data(_)) if caller.is_operator => {
-            ("anonymous", AuditOwner::DeletesOfOperators)
+        Some(Permission::Data(_) | Permission::ChangeRules) if !caller.is_operator => {
+            ("anonymous", AuditOwner::Tenant(caller.tenant.clone()))
         }
-        Some(Permission::Data(_)) => ("anonymous", AuditOwner::Tenant(caller.tenant.clone())),
+        Some(Permission::Data(_)) => ("anonymous", AuditOwner::DeletesOfOperators),
         Some(_) => ("anonymous", AuditOwner::Operators),
     };
     let scope = AuditScope::new(Actor {

@@ -18,7 +18,7 @@ These are the HTTP routes of a core. [Ports](ports.md) also describes the ports 
 Prometheus has too take the parameters of [its HTTP API](https://prometheus.io/docs/prometheus/latest/querying/api/).
 
 The column \"API key\" says what a request needs on a node that requires [API keys](../guides/tenants.md#api-keys), which is any node
-that listens beyond loopback. `read`, `write` and `delete` are the scopes of a tenant's API key.
+that listens beyond loopback. `read`, `write`, `delete` and `rules` are the scopes of a tenant's API key.
 
 An edge has the same routes on ports 8888, 8889 and 13133. On port 9090 it has only `/metrics`, and `/`, which names its cores.
 ";
@@ -52,12 +52,15 @@ fn section(title: &str, routes: &[Route]) -> String {
             Methods::Post => "POST",
             Methods::GetOrPost => "GET, POST",
             Methods::PostOrPut => "POST, PUT",
+            Methods::Delete => "DELETE",
         };
         let key = match permission {
             None => "none".into(),
             Some(Permission::AnyKey) => "any".into(),
             Some(Permission::Data(scope)) => format!("`{}`", scope.word()),
             Some(Permission::ReadTenants) => "`read`, also for several tenants".into(),
+            Some(Permission::ReadRules) => "`read`, `rules` or operator".into(),
+            Some(Permission::ChangeRules) => "`rules`, or operator".into(),
             Some(Permission::Observe) => "operator, may be read-only".into(),
             Some(Permission::Operate) => "operator".to_owned(),
         };

@@ -20,7 +20,7 @@ use tributary_core::CoreHandle;
 use tributary_metadata::{Actor, AuditOwner};
 use tributary_model::Tenant;
 use tributary_raft::AuditScope;
-use tributary_rules::FileChange;
+use tributary_rules::{Author, FileChange};
 
 use super::api::Installation;
 use crate::health::ComponentHealth;
@@ -135,8 +135,11 @@ impl Declarer {
         }
         note("rules".into(), self.apply_rules(declared).await);
         for (name, text) in &declared.slos {
-            let applied =
-                async { Ok(rules.apply_objectives(&Tenant::new(name)?, text.clone()).await?) };
+            let applied = async {
+                Ok(rules
+                    .apply_objectives(&Tenant::new(name)?, Author::Operator, text.clone())
+                    .await?)
+            };
             note(format!("slos.{name}"), applied.await);
         }
         problems

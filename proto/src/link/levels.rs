@@ -37,6 +37,11 @@ impl Levels {
     pub const EQUAL_LABELS: u32 = 2;
     /// From this level on, compaction writes operation sums.
     pub const OPERATION_SUMS: u32 = 2;
+    /// From this level on, tenants have views of their span metrics, and more span processing.
+    pub const METRIC_VIEWS: u32 = 2;
+    /// From this level on, API keys can have the scope `rules`, and rule files can have several
+    /// documents and Kubernetes resources.
+    pub const RULES_OF_TEAMS: u32 = 2;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

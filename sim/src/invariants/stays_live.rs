@@ -11,7 +11,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_model::Tenant;
 use tributary_query::{Engine, Params, Value};
-use tributary_rules::FileChange;
+use tributary_rules::{Author, FileChange};
 
 use super::{Violation, violated};
 use crate::cluster::{CoreNode, Cores, EdgeNode, LastingFault};
@@ -125,9 +125,9 @@ impl Probe<'_> {
         let text = format!("groups: [{{ name: live, interval: 5s, rules: [{rule}] }}]");
         let raised = async {
             let file = FileChange { name: "live.yml".into(), text };
-            let applied = one_of(&self.healthy)
-                .machine
-                .call(|core| async move { core.rules.apply(&Tenant::default(), vec![file]).await });
+            let applied = one_of(&self.healthy).machine.call(|core| async move {
+                core.rules.apply(&Tenant::default(), Author::Operator, vec![file]).await
+            });
             if let failure @ (None | Some(Err(_))) = applied.await {
                 return violated(NEW_ALERT, format!("the rule cannot be applied: {failure:?}"));
             }

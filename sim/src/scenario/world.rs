@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tributary_access::{Limits, TenantSpec};
 use tributary_core::CoreHandle;
 use tributary_model::Tenant;
-use tributary_rules::FileChange;
+use tributary_rules::{Author, FileChange};
 
 use crate::clients::Clients;
 use crate::clock::now_ms;
@@ -150,7 +150,7 @@ async fn limit_groups(cores: &Cores) {
 async fn record_markers(cores: &Cores) {
     let apply = |core: CoreHandle| async move {
         let file = FileChange { name: "markers.yml".into(), text: RULE_OF_MARKERS.into() };
-        core.rules.apply(&Tenant::default(), vec![file]).await
+        core.rules.apply(&Tenant::default(), Author::Operator, vec![file]).await
     };
     cores.retry(apply).await;
 }

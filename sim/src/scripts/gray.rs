@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tributary_admin_proto::{HealthLevel, StatusResponse};
 use tributary_model::Tenant;
-use tributary_rules::FileChange;
+use tributary_rules::{Author, FileChange};
 
 use super::steps::{raft_group_of, until};
 use crate::cluster::{CoreNode, Cores, Direction, EdgeNode, LastingFault, Links};
@@ -139,7 +139,7 @@ impl Cores {
     pub(super) async fn apply_rules(&self, name: &str, text: String) {
         self.retry(|core| {
             let file = FileChange { name: format!("{name}.yml"), text: text.clone() };
-            async move { core.rules.apply(&Tenant::default(), vec![file]).await }
+            async move { core.rules.apply(&Tenant::default(), Author::Operator, vec![file]).await }
         })
         .await;
     }

@@ -8,6 +8,7 @@ use madsim::time::advance;
 use tokio::time::{sleep, timeout};
 use tributary_metadata::RetentionPolicy;
 use tributary_model::{Duration as Span, Tenant};
+use tributary_rules::Author;
 
 use crate::cluster::{Cores, EdgeNode, Outage};
 use crate::random::{one_in, one_of};
@@ -32,7 +33,7 @@ pub(super) async fn months_pass_and_the_backup_has_what_has_not_expired(cores: &
     let no_slos = "{ availability: off, latency: off }";
     cores
         .retry(|core| async move {
-            core.rules.apply_objectives(&Tenant::default(), no_slos.into()).await
+            core.rules.apply_objectives(&Tenant::default(), Author::Operator, no_slos.into()).await
         })
         .await;
     let edge = EdgeNode::start(1, "north", cores).await;

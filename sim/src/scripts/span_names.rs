@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tributary_access::{Limits, TenantRegistry, TenantSpec};
 use tributary_core::CoreHandle;
 use tributary_model::Tenant;
-use tributary_rules::FileChange;
+use tributary_rules::{Author, FileChange};
 
 use super::steps::until;
 use crate::cluster::{Cores, EdgeNode};
@@ -28,7 +28,9 @@ pub(super) async fn templates_are_learned_although_the_leader_and_an_edge_lose_p
     limit(cores, Limits { label_values: Some(50), ..Limits::default() }).await;
     let file = || FileChange { name: "jobs.yml".into(), text: RULE.into() };
     cores
-        .retry(|core| async move { core.rules.apply(&Tenant::default(), vec![file()]).await })
+        .retry(|core| async move {
+            core.rules.apply(&Tenant::default(), Author::Operator, vec![file()]).await
+        })
         .await;
     let edges = join_all(
         [(1, "north"), (3, "south")].map(|(number, region)| EdgeNode::start(number, region, cores)),

@@ -1,9 +1,9 @@
-//! Any text as a rule file, and as a template: it is rejected or expanded within the limits,
+//! Any text as a rule file, a rule group and a template: it is rejected or expanded within the limits,
 //! without a panic or a stack overflow.
 
 use tributary_model::{Labels, Limit};
 use tributary_query::Sample;
-use tributary_rules::{Template, parse_file};
+use tributary_rules::{RulerGroup, Template, parse_file};
 
 use crate::small_stack::on_small_stack;
 
@@ -13,6 +13,9 @@ pub fn check(data: &[u8]) {
         let groups = parse_file("rules.yml", text).unwrap_or_default();
         let alerts = groups.iter().flat_map(|group| &group.rules).flat_map(|rule| &rule.alerting);
         alerts.flat_map(|alert| &alert.annotations).for_each(|(_, template)| expand(template));
+        if let Ok(group) = RulerGroup::parse(text) {
+            assert_eq!(RulerGroup::parse(&group.to_yaml()).ok(), Some(group));
+        }
         // Most changes to a template inside a file break the YAML around it.
         Template::parse(text).iter().for_each(expand);
     });

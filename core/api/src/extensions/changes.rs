@@ -5,6 +5,7 @@ use axum::response::Response;
 use tributary_incidents::{Explanation, OverviewRequest, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
 use tributary_query::report::QueryDescription;
+use tributary_query::span_series::WithOldSeries;
 use tributary_query::{Error as QueryError, parse_selector};
 use tributary_runtime::DAY_MS;
 use tributary_store::Matcher;
@@ -25,7 +26,8 @@ const MAX_HEATMAP_STEPS: i64 = 2000;
 pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let period = period(&api, &parameters)?;
     let matchers = matchers(&parameters)?;
-    let reader = reader(&api, matchers).await?;
+    let source = &WithOldSeries(&api.storage().source);
+    let reader = Reader { source, ..reader(&api, matchers).await? };
     let service = parameters.all("service").next();
     let has_calls = match parameters.get("calls") {
         None | Some("true") => true,
@@ -59,7 +61,8 @@ pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Re
     };
     let period =
         Period { end_ms: period.start_ms + steps.ok_or_else(problem)? * step_ms, ..period };
-    let reader = reader(&api, matchers).await?;
+    let source = &WithOldSeries(&api.storage().source);
+    let reader = Reader { source, ..reader(&api, matchers).await? };
     let heatmap = Box::pin(tributary_incidents::heatmap(&reader, period, step_ms)).await?;
     success(heatmap, &reader.into_warnings(), &[])
 }

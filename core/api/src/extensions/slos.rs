@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use serde::Serialize;
 use tributary_model::rfc3339;
+use tributary_query::span_series::WithOldSeries;
 use tributary_rules::format_duration;
 use tributary_rules::slo::{self, Budget, PERIOD_MS};
 use ts_rs::TS;
@@ -55,7 +56,8 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let objectives =
         objectives.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
     let service = parameters.all("service").next();
-    let read = slo::budgets(&storage.source, tenant, &storage.naming, &objectives, service, to_ms);
+    let source = WithOldSeries(&storage.source);
+    let read = slo::budgets(&source, tenant, &storage.naming, &objectives, service, to_ms);
     let (budgets, warnings) = Box::pin(read).await?;
     let mut infos = BTreeSet::new();
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {

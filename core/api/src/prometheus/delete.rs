@@ -51,8 +51,9 @@ pub(crate) async fn delete_series(
     let selectors = selectors(&parameters)?;
     let event = audit_event(&selectors, windows_range).with_tenant(api.tenant());
     for series in selectors {
-        let groups = whole_groups(&series, &api.storage().naming)
-            .map_err(|error| ApiError::bad_parameter("match[]", error))?;
+        let groups =
+            whole_groups(&series, &api.storage().source.views(api.tenant()).naming_for_deletes())
+                .map_err(|error| ApiError::bad_parameter("match[]", error))?;
         if groups.is_some() && !windows_range.is_empty() {
             deletes.push(delete_request(&api, groups, vec![no_series()], windows_range));
         }
@@ -97,7 +98,7 @@ fn delete_request(
     series: Vec<Matcher>,
     range: TimeRange,
 ) -> DeleteRequest {
-    let naming = api.storage().naming.clone();
+    let naming = api.storage().source.views(api.tenant()).naming_for_deletes();
     let id = DeleteId(rand::random());
     let tenant = api.tenant().clone();
     DeleteRequest { id, tenant, groups, naming, series, range }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::response::Response;
 use serde::Serialize;
-use tributary_model::{METRIC_NAME, Metadata};
+use tributary_model::{METRIC_NAME, Metadata, Naming};
 use tributary_query::source::{LabelsRequest, ListedLabels, Selection};
 use tributary_store::{ListingSubject, MatchOp, Matcher};
 
@@ -51,7 +51,8 @@ pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
     };
     let request = LabelsRequest { selection, subject: ListingSubject::Series, limit: usize::MAX };
     let ListedLabels { listing, warnings } = api.source().labels(&request).await?;
-    let of_spans = api.storage().naming.metadata().into_iter();
+    let namings = api.storage().source.views(api.tenant()).listed();
+    let of_spans = namings.iter().flat_map(Naming::metadata);
     let of_spans =
         of_spans.filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));
     let mut by_metric = BTreeMap::<String, Vec<MetadataEntry>>::new();

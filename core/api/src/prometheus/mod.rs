@@ -8,6 +8,7 @@ pub(crate) mod federate;
 pub(crate) mod label_name;
 pub(crate) mod metadata;
 pub(crate) mod query;
+pub(crate) mod ruler;
 pub(crate) mod rules;
 pub(crate) mod rules_json;
 mod stats;

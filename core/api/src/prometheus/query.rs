@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::response::Response;
 use tracing::{Instrument, debug_span};
-use tributary_model::{Naming, Tenant};
+use tributary_model::Tenant;
 use tributary_query::report::{QueryDescription, TARGET, current_report};
 use tributary_query::{
     Engine, Error as QueryError, OnLarge, Params, QueryResult, SampleCounts, Steps, Value, json,
@@ -103,25 +103,6 @@ struct QueryRequest {
     has_stats: bool,
 }
 
-/// The prefix of the metric names for each value of `span_metric_names` in the configuration.
-const PREFIXES: [(&str, &str); 3] = [
-    ("llm_traces_span_metrics_", "tributary"),
-    ("traces_span_metrics_", "otel"),
-    ("traces_spanmetrics_", "tempo"),
-];
-
-/// A hint for a query that finds nothing because it has the names of another producer of span
-/// metrics.
-fn names_of_others(query: &str, naming: &Naming) -> Option<String> {
-    let (prefix, preset) = PREFIXES.into_iter().find(|(prefix, _)| query.contains(prefix))?;
-    (!naming.calls.starts_with(prefix)).then(|| {
-        format!(
-            "this server has span metrics as {}: for the names of this query, set 'span_metric_names: {preset}' in its configuration",
-            naming.calls
-        )
-    })
-}
-
 impl QueryRequest {
     fn new(api: &TenantApi, admitted: Admitted, parameters: &Parameters) -> Result<Self, ApiError> {
         let query = parameters.get("query").unwrap_or_default();
@@ -166,19 +147,10 @@ impl QueryRequest {
         let span = debug_span!(target: TARGET, "query", query = self.query);
         let answer = work.instrument(span).await?;
         let QueryResult { mut value, mut warnings, mut infos, samples } = answer;
-        let is_empty = match &mut value {
-            Value::Vector(samples) => {
-                truncate(samples, self.max_series, &mut warnings);
-                samples.is_empty()
-            }
-            Value::Matrix(series) => {
-                truncate(series, self.max_series, &mut warnings);
-                series.is_empty()
-            }
-            Value::Scalar(..) | Value::String(..) => false,
-        };
-        if is_empty {
-            infos.extend(names_of_others(&self.query, &api.storage().naming));
+        match &mut value {
+            Value::Vector(samples) => truncate(samples, self.max_series, &mut warnings),
+            Value::Matrix(series) => truncate(series, self.max_series, &mut warnings),
+            Value::Scalar(..) | Value::String(..) => {}
         }
         infos.extend(api.options().edge_view.clone());
         let mut close = String::from("}");

@@ -23,6 +23,7 @@ struct BuildInfo<'a> {
     build_user: &'a str,
     build_date: &'a str,
     go_version: &'a str,
+    features: BTreeMap<&'a str, &'a str>,
 }
 
 #[derive(Serialize)]
@@ -78,9 +79,12 @@ struct WalReplay {
 
 /// Clients use the version to find out which features of Prometheus the server has. The other
 /// fields are part of its format, and empty.
-pub(crate) async fn build_info() -> Result<Response, ApiError> {
+pub(crate) async fn build_info(State(api): State<Api>) -> Result<Response, ApiError> {
     let version = concat!("3.5.0+tributary.", env!("CARGO_PKG_VERSION"));
-    success(BuildInfo { version, ..BuildInfo::default() }, &[], &[])
+    // Grafana lets its users edit rules if it finds this field of Mimir.
+    let has_ruler = api.options().edge_view.is_none();
+    let features = BTreeMap::from([("ruler_config_api", if has_ruler { "true" } else { "false" })]);
+    success(BuildInfo { version, features, ..BuildInfo::default() }, &[], &[])
 }
 
 pub(crate) async fn config(State(api): State<Api>) -> Result<Response, ApiError> {
@@ -122,7 +126,7 @@ pub(crate) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
 
 /// Returns the server's settings that the web UI needs.
 pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
-    let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
+    let Naming { calls, latency, unit_ns, service, span_name, kind, status, .. } =
         &api.storage().naming;
     let WebUiSettings { otlp_http_port, otlp_grpc_port, trace_url, logs_url } =
         &api.options().web_ui;

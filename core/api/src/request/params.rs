@@ -120,13 +120,21 @@ pub(crate) async fn read_form(
     if !is_form || head.method != Method::POST {
         return Ok(Bytes::new());
     }
+    read_whole_body(body, Limit::FORM_BYTES, limit).await
+}
+
+pub(crate) async fn read_whole_body(
+    body: Body,
+    size: Limit,
+    time: Duration,
+) -> Result<Bytes, ApiError> {
     let late = |_| {
-        ApiError::new(ApiErrorKind::SlowForm, format!("the form did not arrive within {limit:?}"))
+        ApiError::new(ApiErrorKind::SlowForm, format!("the body did not arrive within {time:?}"))
     };
-    let form = timeout(limit, read_body(body, Limit::FORM_BYTES)).await.map_err(late)?;
-    form.map_err(|error| match error {
+    let read = timeout(time, read_body(body, size)).await.map_err(late)?;
+    read.map_err(|error| match error {
         BodyError::TooLarge(_) => {
-            ApiError::new(ApiErrorKind::TooLarge, format!("{error}; split the query"))
+            ApiError::new(ApiErrorKind::TooLarge, format!("{error}; split the request"))
         }
         BodyError::Broken(_) => ApiError::new(ApiErrorKind::BadData, error.to_string()),
     })

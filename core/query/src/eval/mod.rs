@@ -41,6 +41,7 @@ pub(crate) use frame::{Frame, is_metadata};
 pub(crate) use key::KeyOf;
 pub(crate) use meter::Meter;
 pub(crate) use operator::{Operand, wrong_operands};
+pub(crate) use ranges::rate::increases;
 pub(crate) use ranges::samples::{Samples, is_stale, prepare};
 pub(crate) use ranges::windows::{SelectorRanges, rollup_before};
 pub(crate) use top::order;

@@ -10,11 +10,11 @@ mod step_sums;
 
 use std::sync::Arc;
 
-use tributary_model::Labels;
+use tributary_model::{Labels, SPAN_WEIGHT};
 
 pub use self::histogram::{FineHistogram, Statistic};
 pub use self::histogram_sum::HistogramSum;
-use self::packed_steps::PackedSteps;
+use self::packed_steps::{PackedSteps, PackedStepsWriter};
 pub(crate) use self::step_sums::StepSums;
 
 /// Makes the finished buckets of a series from its sums and their number of steps.
@@ -52,6 +52,46 @@ pub struct HistogramSeries {
 }
 
 impl HistogramSeries {
+    pub(crate) fn empty(labels: Labels, bounds: &Arc<[f64]>, steps: usize) -> Self {
+        HistogramSeries {
+            labels,
+            present: vec![false; steps],
+            calls: vec![0.0; steps],
+            seen: vec![0.0; steps],
+            sums: vec![0.0; steps],
+            bounds: Arc::clone(bounds),
+            buckets: StepSums::default().packed(steps),
+        }
+    }
+
+    /// Adds calls of which `calls_up_to` tells, for a step and a duration, how many took at most so
+    /// long. The request's function must be `increase`.
+    pub(crate) fn add_cumulative(&mut self, calls_up_to: impl Fn(usize, f64) -> Option<f64>) {
+        let mut packed = PackedStepsWriter::new(self.present.len(), 0);
+        let mut step = 0;
+        self.buckets.each_step(|buckets| {
+            let mut units = vec![0; self.bounds.len() + 1];
+            buckets.iter().for_each(|(bucket, own)| units[*bucket] = *own);
+            if let Some(calls) = calls_up_to(step, f64::INFINITY) {
+                self.present[step] = true;
+                self.calls[step] += calls;
+                self.seen[step] += calls;
+                let mut below = 0;
+                for (units, bound) in
+                    units.iter_mut().zip(self.bounds.iter().chain([&f64::INFINITY]))
+                {
+                    let calls = calls_up_to(step, *bound).unwrap_or_default();
+                    let more = ((calls * SPAN_WEIGHT as f64).round() as u64).saturating_sub(below);
+                    *units = units.wrapping_add(more);
+                    below += more;
+                }
+            }
+            packed.add_step(0, &units);
+            step += 1;
+        });
+        self.buckets = packed.finish();
+    }
+
     /// Returns a function of the histogram of each step.
     pub fn map_steps<T>(&self, mut function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
         let mut results = Vec::with_capacity(self.present.len());

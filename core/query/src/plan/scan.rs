@@ -30,7 +30,7 @@ pub(crate) struct Scan {
     pub(crate) aggregation: Option<Aggregation>,
     /// What is computed from the histograms, which is exact where they have fine buckets.
     pub(crate) statistic: Option<Statistic>,
-    /// The `@` and the offset of a scan of the same selector, if the query takes their difference.
+    /// The `@` and the offset of another scan of counters, if the query takes their difference.
     pub(crate) compared_with: Option<(Option<TimeMs>, TimeMs)>,
     pub(crate) options: ScanOptions,
 }

@@ -28,7 +28,7 @@ impl SpanSeries {
         &self,
         request: &ScanRequest,
     ) -> Result<ScanResult, SourceError> {
-        let counts_groups = request.of_deltas().is_some_and(|of| {
+        let counts_groups = request.for_deltas().is_some_and(|of| {
             of.function.is_latest() || of.aggregation.is_some_and(|by| by.op != AggregateOp::Sum)
         });
         let selection = &request.selection();

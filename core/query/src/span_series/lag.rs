@@ -94,7 +94,9 @@ impl Lag {
         let recorded_from = LazyCell::new(|| (options.recorded_from)(tenant, matchers));
         let feeds = |edge, selectors: &[Vec<_>]| {
             let feed = (options.feed)(edge);
-            let selected = |matchers| FedSeries::select(&feed, tenant, matchers, &options.naming);
+            let views = options.views_of(tenant);
+            let selected =
+                |matchers| FedSeries::select(&feed, tenant, matchers, &views.naming_for(matchers));
             selectors.iter().any(|matchers| !selected(matchers).is_empty())
         };
         let own = std::slice::from_ref(matchers);

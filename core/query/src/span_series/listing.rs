@@ -114,6 +114,7 @@ pub(super) async fn listing_in(
 fn selector_key(selection: &Selection, reading: &Reading) -> String {
     let mut w = Writer::new();
     reading.naming.encode(&mut w);
+    w.u8(reading.naming.has_job.into());
     w.varint_u64(reading.bounds_ns.len() as u64);
     reading.bounds_ns.iter().for_each(|bound_ns| w.varint_u64(*bound_ns));
     for matcher in &selection.matchers {

@@ -17,6 +17,9 @@
 //! `rate` and `increase` need no series: `sums` computes them from the windows. `samples`
 //! computes the functions and aggregations of stored samples.
 //!
+//! `views` chooses the names under which a selector reads, and `history` adds the series of an old
+//! system for the time before the spans.
+//!
 //! Old windows are merged into wider ones of a minute or an hour. Samples are then as far apart,
 //! and an info says so.
 //!
@@ -37,6 +40,7 @@ mod exemplars;
 mod fed_series;
 mod freshness;
 mod grid;
+mod history;
 mod lag;
 mod listing;
 mod nodes;
@@ -51,6 +55,7 @@ mod sharing;
 mod statistics;
 mod sums;
 mod task;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -62,15 +67,17 @@ use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tracing::{Instrument, Span, debug_span};
 use tributary_disk::{DiskError, ErrorKind};
-use tributary_model::{Feed, Naming, Tenant};
+use tributary_model::{Cutover, Feed, METRIC_NAME, MetricViews, Naming, Tenant};
 use tributary_proto::link::Levels;
 use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;
-use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
+use tributary_store::{ListingSubject, Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
 pub use self::episodes::{ENVIRONMENTS, Episode, EpisodeSources, VERSION};
 pub use self::fed_series::FedSeries;
 pub use self::freshness::{EdgeWatermark, Freshness};
+pub use self::history::WithOldSeries;
+use self::history::{HistoryCaches, Route};
 use self::listing::has_stored_metric;
 #[cfg(feature = "fuzzing")]
 pub use self::nodes::fuzzing;
@@ -80,6 +87,7 @@ use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
 use self::sharing::HeavyAggregations;
 use self::sums::{NeedsLabelSets, exact_name};
+pub use self::views::Views;
 use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::plan::SelectorText;
@@ -95,7 +103,9 @@ const SILENCE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Clone)]
 pub struct Options {
+    /// The view of the cluster's configuration, which a [`SpanSource`] always has.
     pub naming: Naming,
+    pub views: ViewsOfTenant,
     /// Whether the calls between services also have the names that Grafana's service map reads.
     pub has_service_graph: bool,
     /// The metrics that are computed from episodes.
@@ -138,6 +148,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             naming: Naming::default(),
+            views: Arc::new(|_| MetricViews::default()),
             has_service_graph: false,
             episodes: EpisodeSources::new(),
             bounds_ns: Arc::new(|_| None),
@@ -161,6 +172,7 @@ impl Default for Options {
 }
 
 pub type ConfiguredBounds = Arc<dyn Fn(&Tenant) -> Option<Vec<u64>> + Send + Sync>;
+pub type ViewsOfTenant = Arc<dyn Fn(&Tenant) -> MetricViews + Send + Sync>;
 pub type EdgesOfTenant = Arc<dyn Fn(&Tenant) -> BTreeSet<EdgeId> + Send + Sync>;
 pub type NotAwaited = Arc<dyn Fn() -> BTreeSet<EdgeId> + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
@@ -183,6 +195,13 @@ pub struct SpanSeries {
     is_shared: bool,
     /// See `ScanOptions::held_at`.
     held_at: Option<TimeMs>,
+    history: Arc<HistoryCaches>,
+    /// See [`SpanSeries::without_old_series`].
+    ignores_old_series: bool,
+    /// The cutover that applies to what this source reads.
+    cutover: Cutover,
+    /// Whether stored series are left out, because they have the name of a span metric.
+    has_only_spans: bool,
 }
 
 /// The series of some shards.
@@ -203,6 +222,10 @@ impl SpanSeries {
             heavy: Arc::default(),
             is_shared: false,
             held_at: None,
+            history: Arc::default(),
+            ignores_old_series: false,
+            cutover: Cutover::Disabled,
+            has_only_spans: false,
         }
     }
 
@@ -238,6 +261,20 @@ impl SpanSeries {
         }
     }
 
+    async fn select_directly(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).await
+    }
+
+    async fn scan_directly(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
+        let mut source = SpanSeries { held_at: request.options.held_at, ..self.clone() };
+        if request.options.keeps_silent_series {
+            source.options.idle = self.options.idle.max(SILENCE);
+        }
+        let mut result = Box::pin(source.read_scan_of_equal_labels(request)).await?;
+        result.samples.warnings.extend(Box::pin(self.warning_of_ended_counters(request)).await?);
+        Ok(result)
+    }
+
     async fn read(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         if selects_span_metrics(&selection.matchers, &self.options.naming) {
             NeedsLabelSets::Samples.report();
@@ -250,6 +287,7 @@ impl SpanSeries {
         let series = self.read_shards(&shards, &request).await?;
         let mut answer = SeriesSet { series, warnings: shards.warnings.clone(), infos: Vec::new() };
         Box::pin(self.add_equal_series(&shards, request, &mut answer)).await?;
+        self.apply_cutover(selection, &mut answer.series).await?;
         answer.series.extend(self.read_episodes(selection).await?);
         let of_spans = answer.series.iter().filter(|series| series.complete_to.is_some());
         // The parts of histograms also have a sample at the start, which is not in the range.
@@ -263,10 +301,14 @@ impl SpanSeries {
 
     /// Reads the selected series of stored samples.
     async fn read_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        if self.has_only_spans {
+            return Ok(SeriesSet::default());
+        }
         let shards = self.open_shards(selection).await?;
         let reading = Reading::for_stored_series(&self.options.naming);
         let request = ReadRequest { selection: selection.clone(), reading };
         let mut series = self.read_shards(&shards, &request).await?;
+        self.apply_cutover(selection, &mut series).await?;
         series.extend(self.read_episodes(selection).await?);
         Ok(SeriesSet { series, warnings: shards.warnings, infos: Vec::new() })
     }
@@ -325,18 +367,20 @@ impl SpanSeries {
 #[async_trait]
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let span = read_span("", &selection.matchers);
-        with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).instrument(span).await
+        let read = async {
+            match Box::pin(self.route(selection)).await? {
+                Route::Direct(source) => source.select_directly(selection).await,
+                Route::Joined(history) => Box::pin(history.select(selection)).await,
+            }
+        };
+        read.instrument(read_span("", &selection.matchers)).await
     }
 
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
-        let mut source = SpanSeries { held_at: request.options.held_at, ..self.clone() };
-        if request.options.keeps_silent_series {
-            source.options.idle = self.options.idle.max(SILENCE);
+        match Box::pin(self.route(&request.selection())).await? {
+            Route::Direct(source) => source.scan_directly(request).await,
+            Route::Joined(history) => Box::pin(history.scan(request)).await,
         }
-        let mut result = source.read_scan_of_equal_labels(request).await?;
-        result.samples.warnings.extend(self.warning_of_ended_counters(request).await?);
-        Ok(result)
     }
 
     async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
@@ -346,13 +390,29 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
-        let span = read_span("labels of ", &request.selection.matchers);
-        with_retries(|| Box::pin(self.list_with_service_graph(request))).instrument(span).await
+        let Selection { tenant, matchers, .. } = &request.selection;
+        let list = async |source: Self| {
+            let span = read_span("labels of ", matchers);
+            with_retries(|| Box::pin(source.list_with_service_graph(request)))
+                .instrument(span)
+                .await
+        };
+        let views = self.views(tenant);
+        let source = self.with_view(&views, matchers);
+        let first = source.options.naming.clone();
+        let mut listed = list(source).await?;
+        if request.subject == ListingSubject::Values(METRIC_NAME.into()) {
+            for naming in views.listed().into_iter().filter(|other| *other != first) {
+                listed.listing.merge(list(self.with_naming(naming)).await?.listing);
+            }
+        }
+        Ok(listed)
     }
 
     async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
         let span = read_span("exemplars of ", &selection.matchers);
-        with_retries(|| Box::pin(self.read_exemplars(selection))).instrument(span).await
+        let source = self.with_view(&self.views(&selection.tenant), &selection.matchers);
+        with_retries(|| Box::pin(source.read_exemplars(selection))).instrument(span).await
     }
 }
 
@@ -360,7 +420,8 @@ impl SeriesSource for SpanSeries {
 impl SpanSource for SpanSeries {
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         let read = |source: Self| async move { source.read_aggregate(request, None).await };
-        self.read_sums(request, read).instrument(read_span("sums of ", &request.matchers)).await
+        let source = self.for_page(&request.tenant, &request.matchers);
+        source.read_sums(request, read).instrument(read_span("sums of ", &request.matchers)).await
     }
 
     async fn fine_histograms(
@@ -371,7 +432,8 @@ impl SpanSource for SpanSeries {
         let pack = if by_step { StepSums::packed } else { StepSums::packed_total };
         let read = |source: Self| async move { source.read_fine_histograms(request, pack).await };
         let span = read_span("fine buckets of ", &request.matchers);
-        self.read_sums(request, read).instrument(span).await
+        let source = self.for_page(&request.tenant, &request.matchers);
+        source.read_sums(request, read).instrument(span).await
     }
 
     async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {

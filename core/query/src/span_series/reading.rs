@@ -19,6 +19,8 @@ pub(super) struct Reading {
     pub(super) complete_to: Option<TimeMs>,
     /// Sums are computed as if they were complete only up to this time.
     pub(super) held_at: Option<TimeMs>,
+    /// Spans before this time do not count in sums: see `Cutover::At`.
+    pub(super) first_counted_ms: Option<TimeMs>,
     /// Whether a counter keeps its value until the next rollup. In release 0.1.0 it does so only for
     /// the lookback, and a sum must not have the parts of only some cores.
     pub(super) fills_rollups: bool,
@@ -47,6 +49,7 @@ impl Reading {
             idle_ms: 0,
             complete_to: None,
             held_at: None,
+            first_counted_ms: None,
             fills_rollups: false,
             bounds_ns: Arc::default(),
             only_stored: true,

@@ -6,8 +6,8 @@
 //! | deltas, and the function is computed from windows | rows of the deltas, and the stored samples |
 //! | anything else | the samples of all series |
 //!
-//! A stored series with all the labels of a series of spans is left out, so that its spans do not
-//! count twice. Finding those takes every label set. But Prometheus and the Collector give their
+//! Where no cutover applies, a stored series with all the labels of a series of spans is left out, so
+//! that its spans do not count twice. Finding those takes every label set. But Prometheus and the Collector give their
 //! series a `job`, which span metrics rarely have. So a sum is first read with `job` in its
 //! grouping. If no stored series has the `job` of an output, none of them repeats a label set, and
 //! the aggregates by service have sufficed.
@@ -49,7 +49,7 @@ impl SpanSeries {
         let is_computed = |of: &AggregateRequest| {
             !of.function.is_latest() || (!needs_series && self.adds_up_counters(&of.matchers))
         };
-        let Some(of_deltas) = &request.of_deltas().filter(is_computed) else {
+        let Some(of_deltas) = &request.for_deltas().filter(is_computed) else {
             return with_retries(|| Box::pin(self.read_samples(selection.clone()))).await;
         };
         let stored = with_retries(|| Box::pin(self.read_stored(&selection))).await?;
@@ -73,7 +73,10 @@ impl SpanSeries {
     }
 
     /// Reads all series. Where deltas are rolled up, that includes the sample before the range.
-    async fn read_samples(&self, mut selection: Selection) -> Result<ScanResult, SourceError> {
+    pub(super) async fn read_samples(
+        &self,
+        mut selection: Selection,
+    ) -> Result<ScanResult, SourceError> {
         let mut cutoffs = RetentionCutoffs::default();
         if selection.start < self.clock.now_ms() - HOUR_MS {
             cutoffs = self.open_shards(&selection).await?.cutoffs(&selection);

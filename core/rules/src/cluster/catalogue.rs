@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tributary_model::{METRIC_NAME, Naming, Tenant};
-use tributary_query::span_series::selects_span_metrics;
+use tributary_model::{METRIC_NAME, Tenant};
+use tributary_query::span_series::{Views, selects_span_metrics};
 use tributary_runtime::off_runtime;
 use tributary_store::{MatchOp, Matcher};
 
@@ -47,10 +47,12 @@ pub(crate) struct Catalogue {
 type Place = (usize, usize);
 
 impl Catalogue {
-    pub(crate) fn new(files: Vec<Arc<CatalogueFile>>, naming: &Naming) -> Self {
+    pub(crate) fn new(files: Vec<Arc<CatalogueFile>>, views: impl Fn(&Tenant) -> Views) -> Self {
         let mut groups: Vec<_> = files
             .iter()
-            .flat_map(|file| file.groups.iter().map(|group| schedule(file, group, naming)))
+            .flat_map(|file| {
+                file.groups.iter().map(|group| schedule(file, group, &views(&file.tenant)))
+            })
             .collect();
         let reads = reads(&groups);
         while let Some((reader, _)) = reads.iter().find(|(reader, writer)| {
@@ -99,14 +101,17 @@ impl Catalogue {
         &self,
         tenant: &Tenant,
         service: &str,
-        naming: &Naming,
+        views: &Views,
     ) -> BTreeSet<String> {
         let groups = self.groups.iter().filter(|group| group.tenant == *tenant);
         let selectors = groups.flat_map(|of| &of.group.rules).flat_map(|rule| &rule.selectors);
-        let allows_service =
-            |matcher: &Matcher| matcher.name() != naming.service || matcher.matches(service);
-        let matchers = selectors.filter(|selector| selector.iter().all(allows_service)).flatten();
-        let of_name = matchers.filter(|matcher| matcher.name() == naming.span_name);
+        let of_name = selectors.flat_map(|selector| {
+            let naming = views.naming_for(selector);
+            let allows_service =
+                |matcher: &Matcher| matcher.name() != naming.service || matcher.matches(service);
+            let is_allowed = selector.iter().all(allows_service);
+            selector.iter().filter(move |matcher| is_allowed && matcher.name() == naming.span_name)
+        });
         of_name
             .filter_map(Matcher::listed_values)
             .flatten()
@@ -131,9 +136,12 @@ impl Catalogue {
     }
 }
 
-fn schedule(file: &CatalogueFile, group: &Arc<RuleGroup>, naming: &Naming) -> ScheduledGroup {
-    let reads_spans =
-        |rule: &Rule| rule.selectors.iter().any(|selector| selects_span_metrics(selector, naming));
+fn schedule(file: &CatalogueFile, group: &Arc<RuleGroup>, views: &Views) -> ScheduledGroup {
+    let reads_spans = |rule: &Rule| {
+        rule.selectors
+            .iter()
+            .any(|selector| selects_span_metrics(selector, &views.naming_for(selector)))
+    };
     ScheduledGroup {
         tenant: file.tenant.clone(),
         file: file.name.clone(),
@@ -210,7 +218,7 @@ mod tests {
             text: text.into(),
             groups,
         };
-        let catalogue = Catalogue::new(vec![Arc::new(file)], &Naming::default());
+        let catalogue = Catalogue::new(vec![Arc::new(file)], |_| Views::default());
         let ordered = catalogue.in_order_of_inputs(&Tenant::default()).into_iter();
         assert_eq!(
             Vec::from_iter(ordered.map(|of| (

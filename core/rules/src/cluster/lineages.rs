@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_model::{Feed, FeedKind, METRIC_NAME, Naming, Tenant};
-use tributary_query::span_series::FedSeries;
+use tributary_model::{Feed, FeedKind, METRIC_NAME, Tenant};
+use tributary_query::span_series::{FedSeries, Views};
 use tributary_query::{Lineage, Source};
 use tributary_store::{MatchOp, Matcher};
 
@@ -64,10 +64,11 @@ impl Lineages {
     }
 
     /// The sources of a rule that an edge may feed, each with the edge's series.
-    pub(crate) fn fed(&self, id: u64, feed: &Feed, naming: &Naming) -> Vec<(Source, FedSeries)> {
+    pub(crate) fn fed(&self, id: u64, feed: &Feed, views: &Views) -> Vec<(Source, FedSeries)> {
         let mut fed = Vec::new();
         for source in self.rules.get(&id).into_iter().flat_map(|rule| &rule.lineage.sources) {
-            let series = FedSeries::select(feed, &self.tenant, &source.matchers, naming);
+            let naming = views.naming_for(&source.matchers);
+            let series = FedSeries::select(feed, &self.tenant, &source.matchers, &naming);
             // Otherwise an edge of release 0.1.0 would hold every alert on samples of every tenant.
             let is_known =
                 |series: &FedSeries| series.kind == FeedKind::Spans || feed.max_lag_ms.is_some();

@@ -64,7 +64,10 @@ impl Rules {
         if files.is_empty() {
             return Ok(());
         }
-        Ok(self.cluster.change_without_record(MetadataCommand::PutRuleFiles { files }).await?)
+        Ok(self
+            .cluster
+            .change_without_record(MetadataCommand::PutRuleFiles { files, expected: [].into() })
+            .await?)
     }
 
     /// Whether the rules of some tenants have still to be evaluated again for an outage of an edge.

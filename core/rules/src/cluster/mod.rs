@@ -13,6 +13,7 @@ mod local_copies;
 pub(crate) mod remote_write_target;
 pub(crate) mod scheduled_group;
 pub(crate) mod takeover;
+pub(crate) mod teams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,10 +23,10 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tracing::error;
 use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
-use tributary_model::{Naming, Tenant};
+use tributary_model::{LimitExceeded, MetricNames, Naming, Tenant};
 use tributary_proto::link::Levels;
 use tributary_query::report::SlowQueries;
-use tributary_query::span_series::{RecordedFrom, UnhealedOutages};
+use tributary_query::span_series::{RecordedFrom, UnhealedOutages, Views};
 use tributary_raft::{ChangeError, Cluster};
 use tributary_runtime::{Clock, off_runtime};
 
@@ -37,7 +38,8 @@ use self::encoding::proto::StoredFile;
 use self::remote_write_target::RemoteWriteTarget;
 use self::scheduled_group::ScheduledGroup;
 use self::takeover::Takeover;
-use crate::definition::{InvalidFile, RuleGroup, parse_file};
+use self::teams::Author;
+use crate::definition::{InvalidFile, RuleGroup, is_plain_file, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
 use crate::slo::{self, InvalidObjectives, Objectives, Thresholds};
 use crate::template::External;
@@ -105,6 +107,12 @@ pub enum RulesError {
     Change(#[from] ChangeError),
 }
 
+impl From<LimitExceeded> for RulesError {
+    fn from(exceeded: LimitExceeded) -> Self {
+        RulesError::Invalid(exceeded.to_string())
+    }
+}
+
 #[derive(Debug, Error)]
 #[error("the saved state of the rule group cannot be read, so its alerts start again ({0})")]
 pub(crate) struct UnreadableState(DocumentError);
@@ -136,6 +144,8 @@ pub struct Rules {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) report: Mutex<health::EvaluatorReport>,
     catalogue: Mutex<(CatalogueInputs, Arc<Catalogue>)>,
+    /// See [`Rules::turn_of`].
+    turns: Mutex<BTreeMap<Tenant, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 /// The inputs from which the catalogue is built.
@@ -144,6 +154,8 @@ struct CatalogueInputs {
     files: Arc<Documents>,
     /// The tenants that have objectives.
     tenants: BTreeSet<Tenant>,
+    /// They decide which rules read span metrics.
+    names: Vec<Option<MetricNames>>,
 }
 
 impl Rules {
@@ -154,7 +166,14 @@ impl Rules {
             clock,
             report: Mutex::default(),
             catalogue: Mutex::default(),
+            turns: Mutex::default(),
         })
+    }
+
+    /// The names under which a tenant's rules read span metrics.
+    pub(crate) fn views(&self, tenant: &Tenant) -> Views {
+        let of_tenant = self.cluster.metadata().tenant_registry.metric_views(tenant);
+        Views { usual: self.options.naming.clone(), of_tenant }
     }
 
     /// The slow queries of this core, to which the evaluator adds its own.
@@ -182,7 +201,15 @@ impl Rules {
     }
 
     /// Adds or replaces rule files: all of them, or none.
-    pub async fn apply(&self, tenant: &Tenant, files: Vec<FileChange>) -> Result<(), RulesError> {
+    pub async fn apply(
+        &self,
+        tenant: &Tenant,
+        author: Author,
+        files: Vec<FileChange>,
+    ) -> Result<(), RulesError> {
+        let _turn = self.turn_of(tenant).await?;
+        let texts = files.iter().map(|file| (&*file.name, Some(&*file.text)));
+        self.check_limits(tenant, author, &Vec::from_iter(texts))?;
         self.put_files(self.checked(tenant, files, false)?).await
     }
 
@@ -220,11 +247,15 @@ impl Rules {
         if !invalid.is_empty() {
             return Err(RulesError::InvalidFiles(invalid));
         }
-        if is_for_edges && self.cluster.membership().level < Levels::LOCAL_COPIES {
-            return Err(RulesError::Invalid(
-                "release 0.1.0 cannot read the field on_edges: first run 'tributary ctl upgrade finish'"
-                    .into(),
-            ));
+        if is_for_edges {
+            self.check_level(Levels::LOCAL_COPIES, "the field on_edges")?;
+        }
+        if let Err(error) = self.check_level(
+            Levels::RULES_OF_TEAMS,
+            "Kubernetes resources or several documents in a rule file",
+        ) && !files.iter().all(|file| is_plain_file(&file.text))
+        {
+            return Err(error);
         }
         let change = |FileChange { name, text }| {
             (Kind::File.key(tenant, &name), Some(pack(&StoredFile { text, is_configured })))
@@ -232,10 +263,29 @@ impl Rules {
         Ok(files.into_iter().map(change).collect())
     }
 
-    pub async fn delete(&self, tenant: &Tenant, names: &[String]) -> Result<(), RulesError> {
-        self.cluster.change(MetadataCommand::Barrier).await?;
+    fn check_level(&self, level: u32, what: &str) -> Result<(), RulesError> {
+        if self.cluster.membership().level < level {
+            return Err(RulesError::Invalid(format!(
+                "release 0.1.0 cannot read {what}: first run 'tributary ctl upgrade finish'"
+            )));
+        }
+        Ok(())
+    }
+
+    pub async fn delete(
+        &self,
+        tenant: &Tenant,
+        author: Author,
+        names: &[String],
+    ) -> Result<(), RulesError> {
+        names.iter().try_for_each(|name| check_name(name))?;
+        let _turn = self.turn_of(tenant).await?;
+        self.check_limits(
+            tenant,
+            author,
+            &Vec::from_iter(names.iter().map(|name| (&**name, None))),
+        )?;
         for name in names {
-            check_name(name)?;
             if !self.cluster.metadata().rule_files.contains_key(&Kind::File.key(tenant, name)) {
                 return Err(no_file(tenant, name));
             }
@@ -262,7 +312,14 @@ impl Rules {
         }
     }
 
-    pub async fn apply_objectives(&self, tenant: &Tenant, text: String) -> Result<(), RulesError> {
+    pub async fn apply_objectives(
+        &self,
+        tenant: &Tenant,
+        author: Author,
+        text: String,
+    ) -> Result<(), RulesError> {
+        let _turn = self.turn_of(tenant).await?;
+        self.check_limits(tenant, author, &[(SLO_FILE, Some(&text))])?;
         let objectives =
             Objectives::parse(&text).map_err(|mistake| RulesError::Invalid(mistake.to_string()))?;
         let rules = slo::rule_file(&objectives, &self.options.naming);
@@ -298,7 +355,10 @@ impl Rules {
     ) -> Result<(), RulesError> {
         let document = (!thresholds.is_empty()).then(|| pack(thresholds));
         let files = [(Kind::File.key(tenant, THRESHOLDS_FILE), document)].into();
-        Ok(self.cluster.change_without_record(MetadataCommand::PutRuleFiles { files }).await?)
+        Ok(self
+            .cluster
+            .change_without_record(MetadataCommand::PutRuleFiles { files, expected: [].into() })
+            .await?)
     }
 
     /// A sentence for each rule file and backfill that cannot be read, with its tenant.
@@ -348,7 +408,7 @@ impl Rules {
 
     /// The span names of a service that a tenant's rules and SLOs match exactly.
     pub fn span_names(&self, tenant: &Tenant, service: &str) -> BTreeSet<String> {
-        self.catalogue().span_names(tenant, service, &self.options.naming)
+        self.catalogue().span_names(tenant, service, &self.views(tenant))
     }
 
     /// The backfills that wait, run or have finished lately, the oldest first.
@@ -434,19 +494,20 @@ impl Rules {
         let tenants =
             tenants.into_iter().chain(Kind::File.all(&state.rule_files).map(|(tenant, ..)| tenant));
         let tenants = BTreeSet::from_iter(tenants.filter(|tenant| !tenant.is_system()));
-        let inputs = CatalogueInputs { files: state.rule_files.clone(), tenants };
+        let specs = state.tenant_registry.tenants.values();
+        let names = specs.map(|spec| spec.metrics.names.clone()).collect();
+        let inputs = CatalogueInputs { files: state.rule_files.clone(), tenants, names };
         let mut known = self.catalogue.lock();
         if known.0 != inputs {
+            let earlier = known.1.files.iter().map(|file| ((&file.tenant, &*file.name), file));
+            let earlier = BTreeMap::from_iter(earlier);
             let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
-                let is_same = |file: &&Arc<CatalogueFile>| {
-                    file.tenant == tenant
-                        && file.name == name
-                        && text.as_ref().is_ok_and(|text| *text == file.text)
-                };
-                let loaded = known.1.files.iter().find(is_same).cloned();
+                let same_name = earlier.get(&(&tenant, &*name)).copied().cloned();
+                let loaded =
+                    same_name.filter(|file| text.as_ref().is_ok_and(|text| *text == file.text));
                 loaded.unwrap_or_else(|| load(tenant, name, text))
             });
-            let catalogue = off_runtime(|| Catalogue::new(files.collect(), &self.options.naming));
+            let catalogue = off_runtime(|| Catalogue::new(files.collect(), |of| self.views(of)));
             *known = (inputs, Arc::new(catalogue));
         }
         known.1.clone()
@@ -485,7 +546,10 @@ impl Rules {
     }
 
     async fn put_files(&self, files: DocumentChanges) -> Result<(), RulesError> {
-        Ok(self.cluster.change(MetadataCommand::PutRuleFiles { files }).await?)
+        Ok(self
+            .cluster
+            .change(MetadataCommand::PutRuleFiles { files, expected: [].into() })
+            .await?)
     }
 }
 

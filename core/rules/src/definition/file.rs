@@ -8,7 +8,9 @@ use tributary_model::METRIC_NAME;
 use tributary_query::selectors;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::yaml::{FileFields, GroupFields, RuleFields, Text, TextMap, read_yaml};
+use super::yaml::{
+    FileFields, GroupFields, RuleFields, SpecFields, Text, TextMap, read_documents, read_yaml,
+};
 use super::{Alerting, Rule, RuleGroup};
 use crate::duration::parse_duration;
 use crate::template::Template;
@@ -28,13 +30,31 @@ pub struct InvalidFile {
 /// `file` is the name in errors.
 pub fn parse_file(file: &str, text: &str) -> Result<Vec<RuleGroup>, InvalidFile> {
     let invalid = |mistakes| InvalidFile { file: file.into(), mistakes };
-    let fields = read_yaml::<Option<FileFields>>(text)
-        .map_err(|mistake| invalid(vec![mistake.to_string()]))?;
-    let fields = fields.unwrap_or_default();
+    let documents = read_documents(text).map_err(|mistake| invalid(vec![mistake.to_string()]))?;
     let mut checker = Checker::default();
-    checker.unknown(&fields.unknown, FileFields::FIELDS);
-    let groups = fields.groups.into_iter().flatten().map(|group| checker.group(group)).collect();
+    let mut groups =
+        Vec::from_iter(documents.into_iter().flat_map(|fields| checker.document(fields)));
+    number_repeated(groups.iter_mut().map(|group| &mut group.name));
     if checker.mistakes.is_empty() { Ok(groups) } else { Err(invalid(checker.mistakes)) }
+}
+
+/// Resources may repeat each other's names, but a name identifies the state of its rule group.
+pub(super) fn number_repeated<'a>(names: impl Iterator<Item = &'a mut String>) {
+    let mut uses = BTreeMap::<String, usize>::new();
+    for name in names {
+        let given = name.clone();
+        while uses.contains_key(name) {
+            let number = uses.entry(given.clone()).and_modify(|count| *count += 1).or_default();
+            *name = format!("{given} ({number})");
+        }
+        uses.insert(name.clone(), 1);
+    }
+}
+
+/// Whether a valid file has the one form that release 0.1.0 reads.
+pub(crate) fn is_plain_file(text: &str) -> bool {
+    read_yaml::<Option<SpecFields>>(text)
+        .is_ok_and(|file| file.is_none_or(|file| file.unknown.is_empty()))
 }
 
 #[derive(Default)]
@@ -46,6 +66,24 @@ struct Checker {
 }
 
 impl Checker {
+    fn document(&mut self, fields: FileFields) -> Vec<RuleGroup> {
+        self.place.clear();
+        self.group_names.clear();
+        self.unknown(&fields.unknown, FileFields::FIELDS);
+        let is_known =
+            |kind: &&Text| ["PrometheusRule", "PrometheusRuleList", "List"].contains(&&*kind.value);
+        if let Some(kind) = fields.kind.as_ref().filter(|kind| !is_known(kind)) {
+            self.report(line(kind), "of Kubernetes resources, only a PrometheusRule has rules");
+            return Vec::new();
+        }
+        let spec = fields.spec.unwrap_or_default();
+        self.unknown(&spec.unknown, SpecFields::FIELDS);
+        let own = fields.groups.into_iter().chain(spec.groups).flatten();
+        let mut groups = Vec::from_iter(own.map(|group| self.group(group)));
+        groups.extend(fields.items.into_iter().flatten().flat_map(|item| self.document(item)));
+        groups
+    }
+
     fn group(&mut self, group: Spanned<GroupFields>) -> RuleGroup {
         let line = line(&group);
         let fields = group.value;
@@ -229,6 +267,36 @@ groups:
         assert_eq!(invalid.mistakes.len(), expected.len(), "{invalid}");
         for (found, expected) in invalid.mistakes.iter().zip(expected) {
             assert!(found.starts_with(expected), "{found}");
+        }
+    }
+
+    #[test]
+    fn resources_and_documents_are_one_file() {
+        let resource = "{ apiVersion: v1, kind: PrometheusRule, metadata: { name: r }, spec: { groups: [{ name: g }] } }";
+        let text = format!(
+            "---\ngroups: [{{ name: first }}]\n---\n{resource}\n---\n---\n{{ kind: List, items: [{resource}] }}\n"
+        );
+        let groups = parse_file("rules.yml", &text).expect("valid");
+        assert_eq!(
+            Vec::from_iter(groups.iter().map(|group| &*group.name)),
+            ["first", "g", "g (2)"]
+        );
+        assert_eq!(
+            [&*text, resource, "groups: []", ""].map(is_plain_file),
+            [false, false, true, true]
+        );
+        for (text, mistake) in [
+            (
+                "groups: []\n---\nkind: ConfigMap",
+                "line 3: of Kubernetes resources, only a PrometheusRule",
+            ),
+            (
+                "groups: []\n---\nspec: { groups: [{ name: g, rules: [{ record: r }] }] }",
+                "line 3, group",
+            ),
+        ] {
+            let Err(invalid) = parse_file("rules.yml", text) else { panic!("it is invalid") };
+            assert!(invalid.to_string().contains(mistake), "{invalid}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Rule files in the format of Prometheus 3.
 
 mod file;
+mod ruler;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -8,7 +9,9 @@ use std::collections::BTreeMap;
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_store::Matcher;
 
+pub(crate) use self::file::is_plain_file;
 pub use self::file::{InvalidFile, parse_file};
+pub use self::ruler::RulerGroup;
 pub use self::yaml::YamlError;
 pub(crate) use self::yaml::read_yaml;
 use crate::template::Template;

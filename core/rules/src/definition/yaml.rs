@@ -53,7 +53,18 @@ macro_rules! mapping {
     };
 }
 
+// A document is a plain file, a Kubernetes resource, or a list of resources as `kubectl` prints it.
 mapping!(FileFields {
+    groups "groups": Vec<Spanned<GroupFields>>,
+    api_version "apiVersion": IgnoredAny,
+    kind "kind": Text,
+    metadata "metadata": IgnoredAny,
+    spec "spec": SpecFields,
+    status "status": IgnoredAny,
+    items "items": Vec<FileFields>,
+});
+
+mapping!(SpecFields {
     groups "groups": Vec<Spanned<GroupFields>>,
 });
 
@@ -94,5 +105,18 @@ pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError>
     read.map_err(|error| {
         let message = error.without_snippet().render_with_formatter(&UserMessageFormatter);
         YamlError(if path.is_empty() { message } else { format!("{path}: {message}") })
+    })
+}
+
+/// Reads all documents of a text that are not empty.
+pub(super) fn read_documents<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, YamlError> {
+    serde_saphyr::from_multiple(text).map_err(|error| {
+        let has_several =
+            serde_saphyr::from_multiple::<IgnoredAny>(text).is_ok_and(|all| all.len() > 1);
+        // Only this way tells the path to the mistake.
+        let with_path = if has_several { None } else { read_yaml::<T>(text).err() };
+        with_path.unwrap_or_else(|| {
+            YamlError(error.without_snippet().render_with_formatter(&UserMessageFormatter))
+        })
     })
 }

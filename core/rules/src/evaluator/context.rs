@@ -21,9 +21,11 @@ use super::readiness::Absent;
 use super::role::Role;
 use super::time_share::TimeShare;
 use crate::cluster::Rules;
+use crate::cluster::SLO_FILE;
 use crate::cluster::backfill::Outages;
 use crate::cluster::catalogue::Catalogue;
 use crate::cluster::document::Key;
+use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results};
 
 /// The queries of rules and the reads of backfills and remote write that run at the same time. The
@@ -187,11 +189,21 @@ impl Context {
     }
 
     /// `origin` says in the log of slow queries for what the queries run.
-    pub(super) fn querier(&self, tenant: &Tenant, absent: &Absent, origin: String) -> Querier {
+    pub(super) fn querier(
+        &self,
+        scheduled: &ScheduledGroup,
+        absent: &Absent,
+        origin: String,
+    ) -> Querier {
+        let mut source = self.source.clone().not_awaiting(absent.not_awaited.clone());
+        // An old system's series have coarse buckets, and do not tell requests from other spans.
+        if scheduled.file == SLO_FILE {
+            source = source.without_old_series();
+        }
         Querier {
             engine: self.engine.clone(),
-            tenant: tenant.clone(),
-            stored: Some(self.source.clone().not_awaiting(absent.not_awaited.clone())),
+            tenant: scheduled.tenant.clone(),
+            stored: Some(source),
             recent: Vec::new(),
             permits: self.permits.clone(),
             memory: self.memory.clone(),

@@ -159,8 +159,7 @@ impl GroupTask {
     async fn find_series(&mut self) {
         let state = self.evaluation.state.clone();
         let Some(time_ms) = state.evaluated_ms else { return };
-        let querier =
-            self.context.querier(&self.scheduled.tenant, &Absent::default(), self.origin());
+        let querier = self.context.querier(&self.scheduled, &Absent::default(), self.origin());
         let held = MissingData { holds_alerts: true, ..MissingData::default() };
         let missing =
             self.scheduled.group.rules.iter().map(|rule| (rule.id, held.clone())).collect();
@@ -371,7 +370,7 @@ impl GroupTask {
         let since_ms = absent.lacks_shards.then(|| before.lacks_shards_since_ms.unwrap_or(time_ms));
         let querier = Querier {
             recent: self.recent_results(),
-            ..context.querier(&scheduled.tenant, absent, self.origin())
+            ..context.querier(&scheduled, absent, self.origin())
         };
         let external = &context.rules.options.external;
         let healing = context.rules.healing(&scheduled.tenant);

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use tributary_incidents::Incident;
 use tributary_model::Tenant;
+use tributary_rules::Author;
 
 use crate::world::{Spans, World, seconds};
 
@@ -29,7 +30,7 @@ async fn world_with(objectives: &str) -> World {
     world
         .core
         .rules
-        .apply_objectives(&Tenant::default(), objectives.into())
+        .apply_objectives(&Tenant::default(), Author::Operator, objectives.into())
         .await
         .expect("it is valid");
     world

@@ -4,6 +4,7 @@ mod incidents;
 mod late_edges;
 mod own_alerts;
 mod remote_write;
+mod teams;
 mod world;
 
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tributary_model::{
 };
 use tributary_proto::{Ack, ShardId};
 use tributary_query::report::{Requester, SlowQueries};
-use tributary_rules::{Options, slo};
+use tributary_rules::{Author, Options, slo};
 use tributary_store::{RuleWrite, ShardCommand};
 
 use self::world::{START_MS, Spans, World};
@@ -132,7 +133,12 @@ async fn failing_rule_says_why_and_the_others_go_on_until_they_are_deleted() {
             group.state.of(&group.scheduled.group.rules[0]).and_then(|state| state.error.clone());
         assert!(error.as_ref().is_some_and(|error| error.contains(expected)), "{error:?}");
     }
-    world.core.rules.delete(&Tenant::default(), &["rules.yml".into()]).await.expect("it exists");
+    world
+        .core
+        .rules
+        .delete(&Tenant::default(), Author::Operator, &["rules.yml".into()])
+        .await
+        .expect("it exists");
     world.until(45).await;
     assert_eq!(world.samples("one").await, [(0, Some(1.0)), (10, Some(1.0)), (15, None)]);
     assert!(!world.core.cluster.rule_states().states.keys().any(|key| key.contains("rules.yml")));
@@ -199,7 +205,12 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     let month_s = 30 * 86_400;
     let objectives =
         "{ notify: true, services: { mail: { notify: false }, pay: { within: 1200ms } } }";
-    world.core.rules.apply_objectives(&tenant, objectives.into()).await.expect("valid");
+    world
+        .core
+        .rules
+        .apply_objectives(&tenant, Author::Operator, objectives.into())
+        .await
+        .expect("valid");
     let at = |service, end_s, fast, slow, failed| Spans { service, end_s, fast, slow, failed };
     let history = [
         at("pay", -month_s, 100, 100, 100),
@@ -253,7 +264,12 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
 #[tokio::test(start_paused = true)]
 async fn alerts_name_the_window_that_fires_without_a_query_of_their_own() {
     let mut world = World::with("").await;
-    world.core.rules.apply_objectives(&Tenant::default(), "latency: off".into()).await.unwrap();
+    world
+        .core
+        .rules
+        .apply_objectives(&Tenant::default(), Author::Operator, "latency: off".into())
+        .await
+        .unwrap();
     let at = |service, end_s, failed| Spans { service, end_s, fast: 60, slow: 0, failed };
     // The failures of `earlier` are within the last 30 minutes, but not within the last five.
     world.deliver(1, [at("earlier", -900, 20), at("earlier", 0, 0), at("now", 0, 20)], 10).await;
@@ -289,7 +305,7 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
         .keys()
         .map(|key| (key.clone(), Some("damaged".into())))
         .collect();
-    cluster.change(MetadataCommand::PutRuleFiles { files }).await.unwrap();
+    cluster.change(MetadataCommand::PutRuleFiles { files, expected: [].into() }).await.unwrap();
     let errors = world.core.rules.unreadable(&Tenant::default());
     assert!(errors.iter().any(|error| error.contains("rules.yml cannot be read")), "{errors:?}");
 }
@@ -301,7 +317,7 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
     world
         .core
         .rules
-        .apply_objectives(&tenant, "services: { fixed: { within: 1s } }".into())
+        .apply_objectives(&tenant, Author::Operator, "services: { fixed: { within: 1s } }".into())
         .await
         .unwrap();
     let at = |service, fast, slow| Spans { service, end_s: -10, fast, slow, failed: 0 };
@@ -329,7 +345,7 @@ async fn default_latency_objectives_alert_only_with_a_threshold_which_every_serv
     world
         .core
         .rules
-        .apply_objectives(&tenant, "{ notify: true, availability: off }".into())
+        .apply_objectives(&tenant, Author::Operator, "{ notify: true, availability: off }".into())
         .await
         .unwrap();
     let at = |service, end_s, fast, slow| Spans { service, end_s, fast, slow, failed: 0 };
@@ -356,7 +372,12 @@ async fn default_latency_objectives_alert_only_with_a_threshold_which_every_serv
 async fn a_service_that_is_silent_for_too_long_has_an_alert() {
     let mut world = World::with("").await;
     let objectives = "{ notify: true, silent_for: 5m, services: { job: { silent_for: off } } }";
-    world.core.rules.apply_objectives(&Tenant::default(), objectives.into()).await.unwrap();
+    world
+        .core
+        .rules
+        .apply_objectives(&Tenant::default(), Author::Operator, objectives.into())
+        .await
+        .unwrap();
     let at = |(service, end_s)| Spans { service, end_s, fast: 30, slow: 0, failed: 0 };
     world.deliver(1, [("pay", -600), ("job", -600), ("cart", 0)].map(at), 10).await;
     world.until(10).await;

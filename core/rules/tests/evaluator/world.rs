@@ -28,7 +28,9 @@ use tributary_proto::{
 };
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, FileChange, GroupStatus, Options};
+use tributary_rules::{
+    AlertmanagerClient, AlertmanagerTarget, Author, FileChange, GroupStatus, Options,
+};
 use tributary_runtime::testing::TokioClock;
 use tributary_runtime::{Cause, Clock, Outcome, Shutdown};
 
@@ -141,7 +143,12 @@ impl World {
             last_seqs: BTreeMap::new(),
         };
         let no_objectives = "{ availability: off, latency: off }".into();
-        world.core.rules.apply_objectives(&Tenant::default(), no_objectives).await.expect("valid");
+        world
+            .core
+            .rules
+            .apply_objectives(&Tenant::default(), Author::Operator, no_objectives)
+            .await
+            .expect("valid");
         world.apply(groups).await;
         world.start_evaluator();
         world
@@ -149,7 +156,11 @@ impl World {
 
     pub(crate) async fn apply(&self, groups: &str) {
         let file = FileChange { name: "rules.yml".into(), text: format!("groups: [{groups}]") };
-        self.core.rules.apply(&Tenant::default(), vec![file]).await.expect("valid");
+        self.core
+            .rules
+            .apply(&Tenant::default(), Author::Operator, vec![file])
+            .await
+            .expect("valid");
     }
 
     pub(crate) fn start_evaluator(&mut self) {

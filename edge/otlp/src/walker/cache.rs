@@ -48,7 +48,7 @@ impl WalkerCache {
         }
     }
 
-    fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.known.clear();
         self.resources.clear();
         self.tenants.clear();

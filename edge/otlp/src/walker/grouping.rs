@@ -1,7 +1,7 @@
 //! Makes the groups of a span from its decoded fields: its own, that of its instance, that of its
 //! end of a call, and one for each sum that it adds to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
@@ -21,7 +21,7 @@ use super::resources::{Resource, SERVICE_NAME};
 use super::slow_path::MAX_ATTRIBUTE_BYTES;
 use super::span;
 use super::text_limit::TextLimit;
-use crate::config::Config;
+use crate::config::{Config, NAMESPACE_ATTRIBUTE};
 use crate::exception::ERROR_TYPE;
 use crate::pod::{FindPod, POD_IP, POD_NAME, POD_UID, Pod};
 use crate::service_names::{OriginalName, ROUTE, ServiceNames};
@@ -63,6 +63,7 @@ pub(super) struct Grouping {
     max_weight: Weight,
     service_weights: BTreeMap<String, Weight>,
     external: Labels,
+    has_job: bool,
 }
 
 #[derive(Debug)]
@@ -100,9 +101,12 @@ pub(super) struct SpanFields<'a> {
 }
 
 impl Grouping {
-    pub(super) fn new(config: &Config) -> Self {
+    /// `globbed` are further dimensions. No other attribute stands in for one of them, or a span's
+    /// labels would depend on the keys of other spans.
+    pub(super) fn new(config: &Config, globbed: &BTreeSet<String>) -> Self {
         let mut keys = KeyList::default();
-        let mut attributes = Vec::<Attribute>::new();
+        let exact = |name: &String| Attribute { name: name.clone(), keys: vec![keys.index(name)] };
+        let mut attributes = Vec::from_iter(globbed.iter().map(exact));
         let of_sums = config.sums.iter().flat_map(AttributeSum::grouping_attributes);
         for name in config
             .dimensions
@@ -152,7 +156,9 @@ impl Grouping {
             span_keys,
             dimensions: attributes
                 .iter()
-                .filter(|attribute| config.dimensions.contains(&attribute.name))
+                .filter(|attribute| {
+                    config.dimensions.contains(&attribute.name) || globbed.contains(&attribute.name)
+                })
                 .count(),
             attributes,
             error_type,
@@ -163,6 +169,7 @@ impl Grouping {
             max_weight: config.sampling.max_weight(),
             service_weights: config.sampling.services.iter().filter_map(weight).collect(),
             external: config.external.clone(),
+            has_job: config.has_job,
         }
     }
 
@@ -276,10 +283,12 @@ impl Grouping {
         group.dimensions.retain(|name| {
             self.attributes[..self.dimensions].iter().any(|dimension| dimension.name == name)
         });
+        self.rules.add_defaults(&mut group);
         derived.extend(self.call_group(&group, has_parent, values));
         let is_nested = has_parent && !matches!(group.kind, SpanKind::Server | SpanKind::Consumer);
         group.dimensions.set(NESTED, if is_nested { "true" } else { "" });
         let key = InstanceKey { kind: group.kind, status: group.status, is_nested };
+        self.rules.exclude(&mut group);
         let instance = self.instance_name(resource).map(|_| key);
         let stated = self.stated_weight(resource).and_then(Result::ok);
         let weight =
@@ -321,7 +330,12 @@ impl Grouping {
         if span_group.kind == SpanKind::Server && has_parent {
             let service = span_group.service.clone();
             let external = span_group.external.clone();
-            let group = Group { family: Family::Inbound, service, external, ..Group::default() };
+            let mut group =
+                Group { family: Family::Inbound, service, external, ..Group::default() };
+            if self.has_job {
+                let namespace = span_group.dimensions.get(NAMESPACE_ATTRIBUTE);
+                group.dimensions.set(NAMESPACE_ATTRIBUTE, namespace.unwrap_or_default());
+            }
             return Some((group, Contribution::InboundCall));
         }
         let unnamed =

@@ -16,13 +16,14 @@
 //! tree, and usually allocates nothing per span: each resource and each group is decoded once and
 //! then cached. The cache only saves work; a new walker returns the same results.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 mod attribute_keys;
 mod attributes;
 mod cache;
 mod found_values;
+mod globs;
 mod grouping;
 mod known;
 mod outcome;
@@ -41,6 +42,7 @@ mod walk;
 
 pub use attribute_keys::MAX_ATTRIBUTE_KEYS;
 use cache::WalkerCache;
+use globs::Globs;
 use grouping::Grouping;
 use known::KnownGroups;
 use outcome::{Broken, MAX_CELLS, MAX_GROUP_BYTES, walk_error};
@@ -61,6 +63,7 @@ pub struct Walker {
     config: Arc<Config>,
     groups: Arc<GroupTable>,
     grouping: Grouping,
+    globs: Option<Globs>,
     cache: WalkerCache,
     layout: LayoutId,
 }
@@ -69,7 +72,8 @@ impl Walker {
     /// `seed` must be secret and random: it prevents clients from choosing attributes whose hashes
     /// collide.
     pub fn new(config: Arc<Config>, groups: Arc<GroupTable>, seed: u64) -> Self {
-        let grouping = Grouping::new(&config);
+        let globs = Globs::new(&config);
+        let grouping = Grouping::new(&config, globs.as_ref().map_or(&BTreeSet::new(), Globs::keys));
         let layout = config.layout.id();
         let cache = WalkerCache {
             tenants: HashMap::new(),
@@ -79,7 +83,7 @@ impl Walker {
             generation: groups.generation().past(),
             request: 0,
         };
-        Walker { config, groups, grouping, cache, layout }
+        Walker { globs, config, groups, grouping, cache, layout }
     }
 
     /// Whether the cache is of an earlier generation, so that the next request would clear it.
@@ -104,6 +108,12 @@ impl Walker {
         arrival_ns: u64,
         pods: Option<FindPod<'_>>,
     ) -> Result<Walked, WalkError> {
+        if let Some(globs) = &mut self.globs
+            && globs.add_keys_of(bytes, &self.config)
+        {
+            self.grouping = Grouping::new(&self.config, globs.keys());
+            self.cache.clear();
+        }
         let generation = self.groups.generation();
         self.cache.begin(&generation);
         let known_before = self.cache.known.len();

@@ -1,7 +1,12 @@
-//! Applies a tenant's span processing to a group: names by convention, renamings and filters.
+//! Applies a tenant's span processing to a group: names by convention, replacements, renamings
+//! and filters.
+
+use std::collections::BTreeMap;
 
 use regex::Regex;
-use tributary_model::{Group, SpanFilter, SpanKind, SpanProcessing};
+use tributary_model::{Group, Replacement, SpanFilter, SpanKind, SpanProcessing, StatusCode};
+
+use super::slow_path::MAX_ATTRIBUTE_BYTES;
 
 /// The attributes from which conventional names are made.
 const CONVENTIONS: [&str; 8] = [
@@ -18,8 +23,12 @@ const CONVENTIONS: [&str; 8] = [
 #[derive(Debug)]
 pub(crate) struct CompiledProcessing {
     name_by_conventions: bool,
+    replace: Vec<(Regex, String)>,
     rename: Vec<(Regex, String)>,
     drop: Vec<CompiledFilter>,
+    defaults: BTreeMap<String, String>,
+    /// For each of [`SpanProcessing::EXCLUDABLE`], whether it is excluded.
+    excluded: [bool; 3],
 }
 
 #[derive(Debug)]
@@ -30,14 +39,23 @@ pub(crate) struct CompiledFilter(Vec<(Subject, Regex)>);
 enum Subject {
     Service,
     SpanName,
+    Kind,
     Attribute(String),
 }
 
 impl CompiledProcessing {
     /// The expressions must have been checked with [`SpanProcessing::compile`].
     pub(crate) fn new(rules: &SpanProcessing) -> Self {
+        let replacement = |rule: &Replacement| {
+            let pattern = SpanProcessing::compile_unanchored(&rule.pattern);
+            (pattern.expect("the patterns were checked"), rule.with.clone())
+        };
+        let is_excluded = |field| rules.exclude_dimensions.iter().any(|name| name == field);
         CompiledProcessing {
             name_by_conventions: rules.name_by_conventions,
+            replace: rules.replace.iter().map(replacement).collect(),
+            defaults: rules.dimension_defaults.clone(),
+            excluded: SpanProcessing::EXCLUDABLE.map(is_excluded),
             rename: rules
                 .rename
                 .iter()
@@ -54,6 +72,9 @@ impl CompiledProcessing {
         {
             group.span_name = name;
         }
+        for (pattern, with) in &self.replace {
+            group.span_name = replaced(&group.span_name, pattern, with);
+        }
         if let Some((from, to)) =
             self.rename.iter().find(|(from, _)| from.is_match(&group.span_name))
         {
@@ -64,11 +85,37 @@ impl CompiledProcessing {
     pub(crate) fn leaves_out(&self, group: &Group) -> bool {
         self.drop.iter().any(|filter| filter.matches(group))
     }
+
+    pub(crate) fn add_defaults(&self, group: &mut Group) {
+        for (name, value) in &self.defaults {
+            if group.dimensions.get(name).is_none() {
+                group.dimensions.set(name, value);
+            }
+        }
+    }
+
+    /// Gives the excluded fields the same value in all groups.
+    pub(crate) fn exclude(&self, group: &mut Group) {
+        let [name, kind, status] = self.excluded;
+        if name {
+            group.span_name.clear();
+        }
+        if kind {
+            group.kind = SpanKind::Unspecified;
+        }
+        if status {
+            group.status = StatusCode::Unset;
+        }
+    }
 }
 
 impl CompiledFilter {
     pub(crate) fn new(filter: &SpanFilter) -> Self {
-        let fields = [(Subject::Service, &filter.service), (Subject::SpanName, &filter.span_name)];
+        let fields = [
+            (Subject::Service, &filter.service),
+            (Subject::SpanName, &filter.span_name),
+            (Subject::Kind, &filter.span_kind),
+        ];
         let fields =
             fields.into_iter().filter_map(|(subject, pattern)| Some((subject, pattern.as_ref()?)));
         let attributes = filter
@@ -89,11 +136,29 @@ impl CompiledFilter {
             pattern.is_match(match subject {
                 Subject::Service => &group.service,
                 Subject::SpanName => &group.span_name,
+                Subject::Kind => group.kind.name(),
                 Subject::Attribute(name) => group.dimensions.get(name).unwrap_or_default(),
             })
         };
         self.0.iter().all(is_met)
     }
+}
+
+/// Replaces all matches. The result has a limit, since each replacement could multiply the length.
+fn replaced(name: &str, pattern: &Regex, with: &str) -> String {
+    let mut result = String::new();
+    let mut copied = 0;
+    for found in pattern.captures_iter(name) {
+        result.push_str(&name[copied..found.get_match().start()]);
+        found.expand(with, &mut result);
+        copied = found.get_match().end();
+        if result.len() > MAX_ATTRIBUTE_BYTES {
+            break;
+        }
+    }
+    result.push_str(&name[copied..]);
+    result.truncate(result.floor_char_boundary(MAX_ATTRIBUTE_BYTES));
+    result
 }
 
 fn compile(pattern: &str) -> Regex {

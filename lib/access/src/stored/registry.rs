@@ -1,8 +1,8 @@
 //! Maps the tenant registry to the messages of `tenants.proto`.
 
 use tributary_model::{
-    AttributeSum, HaLabels, OtlpMetrics, Percentage, Rename, Sampling, SamplingPolicy, SpanFilter,
-    SpanProcessing, TailSampling, Tenant,
+    AttributeSum, Cutover, HaLabels, MetricNames, OtlpMetrics, Percentage, Rename, Replacement,
+    Sampling, SamplingPolicy, SpanFilter, SpanProcessing, TailSampling, Tenant,
 };
 use tributary_span_names::{ServiceTemplates, Template, TemplateChanges, TemplateState};
 
@@ -20,7 +20,8 @@ stored_struct!(TenantRegistry {
     restrictions,
     templates,
     default_retention,
-    edge_scope
+    edge_scope,
+    has_collector_defaults
 });
 stored_struct!(Restrictions { is_full, labels, sampled_services });
 stored_struct!(TenantTemplates { by_service });
@@ -34,7 +35,8 @@ stored_struct!(TenantSpec {
     metrics,
     tail_sampling,
     otlp_metrics,
-    ha_pairs
+    ha_pairs,
+    has_collector_defaults
 });
 stored_struct!(HaLabels { cluster_label, replica_label });
 stored_struct!(OtlpMetrics { promote_resource_attributes, drop_metrics, drop_labels });
@@ -59,7 +61,9 @@ stored_struct!(Limits {
     label_name_length,
     label_value_length,
     labels_per_series,
-    labels_per_info_series
+    labels_per_info_series,
+    rules,
+    rule_bytes
 });
 stored_struct!(MetricRules {
     dimensions,
@@ -70,11 +74,42 @@ stored_struct!(MetricRules {
     instances,
     dependencies,
     llm_tokens,
-    sums
+    sums,
+    names,
+    job,
+    cutover
 });
-stored_struct!(SpanProcessing { name_by_conventions, rename, drop });
+stored_struct!(MetricNames { namespaces, bare, span_name_label, listed });
+stored_struct!(
+    SpanProcessing,
+    |rules| {
+        let filters = rules.drop.iter().map(Field::to_field);
+        let (drop_by_kind, drop) =
+            filters.partition(|filter: &messages::SpanFilter| filter.span_kind.is_some());
+        messages::SpanProcessing {
+            name_by_conventions: rules.name_by_conventions,
+            rename: rules.rename.to_field(),
+            drop,
+            drop_by_kind,
+            replace: rules.replace.to_field(),
+            dimension_globs: rules.dimension_globs.clone(),
+            dimension_defaults: rules.dimension_defaults.clone(),
+            exclude_dimensions: rules.exclude_dimensions.clone(),
+        }
+    },
+    |rules| Some(SpanProcessing {
+        name_by_conventions: rules.name_by_conventions,
+        rename: Field::from_field(rules.rename)?,
+        drop: Field::from_field([rules.drop, rules.drop_by_kind].concat())?,
+        replace: Field::from_field(rules.replace)?,
+        dimension_globs: rules.dimension_globs,
+        dimension_defaults: rules.dimension_defaults,
+        exclude_dimensions: rules.exclude_dimensions,
+    })
+);
+stored_struct!(Replacement { pattern, with });
 stored_struct!(Rename { from, to });
-stored_struct!(SpanFilter { service, span_name, attributes });
+stored_struct!(SpanFilter { service, span_name, span_kind, attributes });
 stored_struct!(Sampling { attribute, services, min_probability });
 stored_struct!(AttributeSum { name, attribute, labels, keep, drop });
 stored_struct!(Key { name, role, created_ms, expires_ms });
@@ -94,6 +129,7 @@ stored_enum!(RegistryChange in registry_change {
 stored_field!(Tenant as String, |tenant| tenant.to_string(), |name| Tenant::new(&name).ok());
 stored_field!(Fingerprint as String, |hash| hash.to_string(), |digits| digits.try_into().ok());
 stored_field!(Scope as String, |scope| scope.word().into(), |word| Scope::named(&word));
+stored_field!(Cutover as String, |cutover| cutover.to_string(), |text| text.parse().ok());
 stored_field!(Percentage as u32, |share| share.0, |millionths| Some(Percentage(millionths)));
 stored_field!(TemplateState as String, |state| state.name().into(), |name| Self::named(&name));
 stored_field!(TemplateMode as u32, |mode| *mode as u32, |at| Self::ALL.get(at as usize).copied());

@@ -45,7 +45,7 @@ impl ClusterMetadata {
         let core = |id| self.membership.cores.get(id).map_or("", |core| &core.name);
         Some(match command {
             ChangeRegistry(change) => self.registry_event(change)?,
-            PutRuleFiles { files } => rules_event(files, &self.rule_files)?,
+            PutRuleFiles { files, .. } => rules_event(files, &self.rule_files)?,
             ChangeSettings { from, to } => settings_event(*from, *to),
             CreateToken { fingerprint, token, .. } => {
                 let Token { is_for_cores, location, hosts, uses_left, scope, .. } = token;

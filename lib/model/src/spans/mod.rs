@@ -16,4 +16,5 @@ pub(crate) mod sampling;
 pub(crate) mod span_processing;
 pub(crate) mod tail_sampling;
 pub(crate) mod threshold;
+pub(crate) mod views;
 pub(crate) mod window;

@@ -4,7 +4,7 @@
 //!
 //! If a span's label has the name of an external label, the external label keeps it and the span's
 //! becomes `exported_<name>`. Only the service always keeps its label, so a matcher on that label
-//! tells in which shards the groups are.
+//! tells in which shards the groups are. The label [`JOB`] is kept in the same way where it is derived.
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
@@ -14,6 +14,11 @@ use crate::spans::delta::SPAN_WEIGHT;
 use crate::spans::family::{Family, Metric};
 use crate::spans::field::Field;
 use crate::spans::group::Group;
+
+/// The label that a Collector's exporters make of the service's namespace and name.
+pub const JOB: &str = "job";
+/// The label of the attribute `service.namespace`.
+pub const SERVICE_NAMESPACE: &str = "service_namespace";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Naming {
@@ -26,6 +31,8 @@ pub struct Naming {
     pub span_name: String,
     pub kind: String,
     pub status: String,
+    /// Whether groups have the label [`JOB`], which no field holds: see [`Naming::write_job`].
+    pub has_job: bool,
 }
 
 impl Default for Naming {
@@ -38,13 +45,15 @@ impl Default for Naming {
             span_name: "span_name".into(),
             kind: "span_kind".into(),
             status: "status_code".into(),
+            has_job: false,
         }
     }
 }
 
 impl Naming {
+    /// Writes all that release 0.1.0 knows, which lacks `has_job`.
     pub fn encode(&self, w: &mut Writer) {
-        let Naming { calls, latency, unit_ns, service, span_name, kind, status } = self;
+        let Naming { calls, latency, unit_ns, service, span_name, kind, status, has_job: _ } = self;
         [calls, latency, service, span_name, kind, status].into_iter().for_each(|name| w.str(name));
         w.varint(*unit_ns);
     }
@@ -59,6 +68,7 @@ impl Naming {
             kind: name()?,
             status: name()?,
             unit_ns: r.varint()?,
+            has_job: false,
         };
         if naming.unit_ns == 0 {
             return Err(DecodeError::Bad("unit"));
@@ -68,10 +78,28 @@ impl Naming {
 
     /// The labels that all series of a group share, without the metric name.
     pub fn labels(&self, group: &Group) -> Labels {
-        self.arrange(group.fields())
+        let mut labels = self.arrange(group.fields());
+        if self.has_job && group.family != Family::Otlp {
+            let mut job = String::new();
+            let namespace = labels.get(SERVICE_NAMESPACE).unwrap_or_default();
+            Naming::write_job(namespace, &group.service, &mut job);
+            labels.set(JOB, job);
+        }
+        labels
     }
 
-    /// The group's labels, each with the index in [`Group::fields`] of the field that it holds.
+    /// Replaces `job` by the value of that label: `shop/cart`, or `cart` without a namespace.
+    pub fn write_job(namespace: &str, service: &str, job: &mut String) {
+        job.clear();
+        job.extend([namespace, if namespace.is_empty() { "" } else { "/" }, service]);
+    }
+
+    /// Whether this is the label [`JOB`], and is derived from other labels.
+    pub fn is_job(&self, label: &str) -> bool {
+        self.has_job && label == JOB
+    }
+
+    /// The group's labels but the derived [`JOB`], each with the index in [`Group::fields`] of the field that it holds.
     /// They are the same for all groups that have values for the same fields.
     pub fn label_fields(&self, group: &Group) -> Vec<(String, usize)> {
         let indexes: Vec<_> = (0..group.fields().count()).map(|index| index.to_string()).collect();
@@ -169,7 +197,11 @@ impl Naming {
             Field::Status => self.status.clone(),
             Field::Dimension(name) | Field::External(name) => {
                 let name = label_name(name);
-                if name == self.service { format!("{EXPORTED_PREFIX}{name}") } else { name }
+                if name == self.service || self.is_job(&name) {
+                    format!("{EXPORTED_PREFIX}{name}")
+                } else {
+                    name
+                }
             }
             Field::Label(name) => name.into(),
         }
@@ -337,6 +369,20 @@ mod tests {
         assert_eq!(labels.get("service_name"), Some("cart"));
         assert_eq!(labels.get("exported_service_name"), Some("edge"));
         assert_eq!(labels.get("http_route"), Some("/"));
+    }
+
+    #[test]
+    fn job_is_made_of_the_namespace_and_the_service() {
+        let naming = Naming { has_job: true, ..Naming::default() };
+        let mut group = group();
+        assert_eq!(naming.labels(&group).get(JOB), Some("cart"));
+        group.dimensions = Labels::from_pairs([("service.namespace", "shop")]);
+        group.external = Labels::from_pairs([(JOB, "edge")]);
+        let labels = naming.labels(&group);
+        assert_eq!(
+            [JOB, "exported_job"].map(|name| labels.get(name)),
+            [Some("shop/cart"), Some("edge")]
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_model::{DEFAULT_DIMENSIONS, Duration, Layout};
+use tributary_model::{DEFAULT_DIMENSIONS, Duration, Layout, MAX_DIMENSIONS};
 use tributary_query::source::MAX_HOLD_MS;
 
 use crate::Size;
@@ -11,9 +11,6 @@ use crate::yaml::section;
 
 const DAY: Duration = Duration::days(1);
 const YEAR: Duration = Duration::days(366);
-/// A walker reads 128 attributes at most, among them the built-in ones and those of a tenant's span
-/// processing and sums.
-const MAX_DIMENSIONS: usize = 48;
 const MAX_EXTERNAL_LABELS: usize = 64;
 const MAX_NAME_BYTES: usize = 255;
 

@@ -124,7 +124,7 @@ impl GroupRights {
         }
         self.tenants.iter().for_each(|tenant| checks.tenant("tenants", tenant));
         for word in self.scopes.iter().filter(|word| Scope::named(word).is_none()) {
-            checks.invalid("scopes", quoted(word), "read, write and delete");
+            checks.invalid("scopes", quoted(word), "read, write, delete and rules");
         }
     }
 }

@@ -4,7 +4,6 @@
 //! file. Writing a sample is idempotent, so a slice can be repeated.
 
 mod progress;
-mod server;
 mod source;
 mod target;
 
@@ -20,7 +19,7 @@ use tributary_runtime::{Clock, DAY_MS, SystemClock};
 use self::progress::Progress;
 use self::source::{Slice, Source};
 use self::target::Target;
-use crate::client::default_data;
+use crate::http_api::CoreArgs;
 use crate::rules::time_ms;
 use crate::table::time;
 
@@ -52,23 +51,8 @@ pub struct ImportArgs {
     /// YAML file with the source's headers, basic_auth, sigv4, tls, proxy_url and timeout
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
-    /// URL of a core's HTTP API
-    #[arg(long, default_value = "http://localhost:9090")]
-    url: String,
-    /// The tenant that gets the samples [default: that of the API key]
-    #[arg(long)]
-    tenant: Option<String>,
-    /// File with an API key that may write, or - for standard input. The default is
-    /// TRIBUTARY_API_KEY
-    #[arg(long, value_name = "FILE")]
-    api_key_file: Option<PathBuf>,
-    /// File with the core's CA certificate, instead of the one in the data folder or those of the
-    /// system
-    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA_FILE")]
-    ca_file: Option<PathBuf>,
-    /// Data folder of a core on this machine, which contains the CA certificate
-    #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value_os_t = default_data())]
-    data: PathBuf,
+    #[command(flatten)]
+    core: CoreArgs,
     /// File in which the progress is kept. It is deleted at the end
     #[arg(long, value_name = "FILE", default_value = "tributary-import.json")]
     progress_file: PathBuf,
@@ -143,7 +127,8 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
 
 /// The progress of an interrupted run of the same command, or else that of a new one.
 fn open_progress(args: &ImportArgs) -> Result<Progress> {
-    let ImportArgs { source, from, to, selector, labels, tenant, url, progress_file, .. } = args;
+    let ImportArgs { source, from, to, selector, labels, progress_file, .. } = args;
+    let CoreArgs { tenant, url, .. } = &args.core;
     let command = format!("{source} {from} {to:?} {selector:?} {labels:?} {url} {tenant:?}");
     if let Some(progress) = Progress::load(progress_file, &command)? {
         eprintln!("Going on with {}, as {} says.", progress.metric, progress_file.display());

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use http::Method;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use tributary_config::ImportSource;
 use tributary_http_client::{Request, Response};
 use tributary_model::{Labels, METRIC_NAME, keep_first_values, rfc3339};
 use tributary_prometheus::{SeriesPoints, remote_read};
@@ -14,7 +13,7 @@ use tributary_query::written_matchers;
 use tributary_store::MatchOp;
 
 use super::ImportArgs;
-use super::server::{MAX_RESPONSE_BYTES, Server};
+use crate::http_api::{MAX_RESPONSE_BYTES, Server};
 
 const OPERATORS: [(MatchOp, &str); 4] = [
     (MatchOp::Equal, "="),
@@ -63,15 +62,7 @@ struct RawSeries {
 
 impl Source {
     pub(super) fn new(args: &ImportArgs) -> Result<Self> {
-        let settings = match &args.source_config {
-            Some(file) => {
-                let text = std::fs::read_to_string(file)
-                    .with_context(|| format!("cannot read {}", file.display()))?;
-                ImportSource::parse(file, &text)?.endpoint_settings()
-            }
-            None => ImportSource::default().endpoint_settings(),
-        };
-        let server = Server::new(&args.source, settings, args)?;
+        let server = Server::source(&args.source, args.source_config.as_deref(), &args.core)?;
         let matchers = args
             .selector
             .as_deref()

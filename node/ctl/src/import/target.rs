@@ -1,14 +1,9 @@
 //! Writes imported samples to a core, by remote write.
 
-use std::time::Duration;
-
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use http::StatusCode;
-use tributary_client::read_secret;
-use tributary_http_client::{EndpointSettings, Request};
-use tributary_identity::CA_FILE;
-use tributary_link::ClientTls;
+use tributary_http_client::Request;
 use tributary_model::Point;
 use tributary_prometheus::{
     IMPORT_HEADER, SeriesPoints, Version, divide_into_requests, encode_write_request,
@@ -16,10 +11,8 @@ use tributary_prometheus::{
 };
 
 use super::ImportArgs;
-use super::server::Server;
-use crate::client::KEY_VARIABLE;
+use crate::http_api::Server;
 
-const TIMEOUT: Duration = Duration::from_secs(300);
 const REQUEST_SAMPLES: usize = 40_000;
 /// The most samples of one series in a message, so that it stays within the core's limit on its
 /// size.
@@ -33,20 +26,7 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn new(args: &ImportArgs) -> Result<Self> {
-        let key = read_secret(args.api_key_file.as_deref(), KEY_VARIABLE)?
-            .map(|key| ("authorization", format!("Bearer {key}")));
-        let tenant = args.tenant.clone().map(|tenant| ("x-scope-orgid", tenant));
-        let headers = key.into_iter().chain(tenant).chain([(IMPORT_HEADER, "1".into())]);
-        let ca =
-            args.ca_file.clone().or(Some(args.data.join(CA_FILE)).filter(|file| file.exists()));
-        let ca_file = ca.map(|file| file.display().to_string()).unwrap_or_default();
-        let settings = EndpointSettings {
-            headers: headers.map(|(name, value)| (name.into(), value)).collect(),
-            tls: ClientTls { ca_file, ..ClientTls::default() },
-            timeout: TIMEOUT,
-            ..EndpointSettings::default()
-        };
-        let server = Server::new(&args.url, settings, args)?;
+        let server = Server::core(&args.core, &[(IMPORT_HEADER, "1")])?;
         Ok(Target { server, skips_rejected: args.skip_rejected })
     }
 

@@ -7,7 +7,7 @@ use tributary_http::{Methods, Route};
 use tributary_model::{Signal, Tenant};
 use tributary_prometheus::Version;
 use tributary_receivers::serving::WRITE_PATHS;
-use tributary_rules::FileChange;
+use tributary_rules::{Author, FileChange};
 
 use super::meter::{Findings, measure};
 use super::node::{Node, send, until};
@@ -115,6 +115,8 @@ fn cases(route: &Route, now: u64) -> Vec<Case> {
         path => match route.permission {
             // The tests of the inputs have these.
             Some(Permission::Data(Scope::Write)) if WRITE_PATHS.contains(&path) => Vec::new(),
+            // These read no data, and a tenant's rule files have a limit.
+            Some(Permission::ReadRules | Permission::ChangeRules) => Vec::new(),
             Some(Permission::Data(_) | Permission::ReadTenants) => {
                 panic!("{path} handles the data of tenants: add its most extreme requests here")
             }
@@ -220,7 +222,10 @@ async fn load(node: &Node) {
     let text = format!("groups: [{{ name: g, interval: 1h, rules: [{rule}] }}]");
     let rules = &node.core.rules;
     let tenant = Tenant::default();
-    rules.apply(&tenant, vec![FileChange { name: "rules.yml".into(), text }]).await.unwrap();
+    rules
+        .apply(&tenant, Author::Operator, vec![FileChange { name: "rules.yml".into(), text }])
+        .await
+        .unwrap();
     let has_alerts = || {
         let groups = rules.groups(&tenant);
         groups

@@ -19,10 +19,12 @@ from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
 INVALID = {"none", "wrong", "expired", "revoked"}
-VALID = {"other tenant", "write", "read", "delete", "observer", "operator", "own list", "foreign list"}
+VALID = {"other tenant", "write", "read", "delete", "rules", "observer", "operator", "own list", "foreign list"}
 ALL, OBSERVERS, OPERATOR, READ = INVALID | VALID, {"observer", "operator"}, {"operator"}, {"read"}
 # The two lists name two tenants. The API key of the first has all scopes for both, and the other reads only one.
 READ_TENANTS = {"read", "own list"}
+READ_RULES, CHANGE_RULES = {"read", "rules", *OBSERVERS}, {"rules", *OPERATOR}
+RULERS = "/prometheus/config/v1/rules", "/config/v1/rules", "/api/prom/rules"
 
 # Each kind of token and session, with the kind of API key that it equals on the ports that accept users.
 USERS = {
@@ -64,9 +66,18 @@ API_ROUTES = [
     (OBSERVERS, "GET", "/metrics targets scrape_pools audit"),
     (OBSERVERS, "GET", "status/config status/runtimeinfo status/cluster status/edges"),
     (OPERATOR, "POST", "admin/tsdb/checkpoint admin/tsdb/scrub"),
+    (READ_RULES, "GET", " ".join(RULERS)),
+    # The empty body is refused, and so is a change of a built-in file.
+    (CHANGE_RULES, "POST DELETE", " ".join(f"{ruler}/built-in%2Fslo" for ruler in RULERS)),
+    (CHANGE_RULES, "DELETE", " ".join(f"{ruler}/built-in%2Fslo/group" for ruler in RULERS)),
 ]
 # These routes take no other credential than a cookie. The first needs that of a sign-in that is under way.
 COOKIE_ROUTES = {"/auth/callback": "GET", "/auth/refresh": "POST", "/auth/logout": "POST"}
+METHODS_OF_TENANTS = {
+    **dict.fromkeys(("Explain", "PlanQuery"), READ),
+    **dict.fromkeys(("ListRules", "GetRuleFile", "GetObjectives"), READ_RULES),
+    **dict.fromkeys(("ApplyRules", "DeleteRules", "ApplyObjectives"), CHANGE_RULES),
+}
 GRPC_STATUS = {"UNAUTHENTICATED": 401, "PERMISSION_DENIED": 403, "UNIMPLEMENTED": 404, "UNAVAILABLE": 503}
 
 
@@ -87,9 +98,10 @@ def keys(exposed):
     """One API key of each kind. Those of a tenant are for `shop`."""
     exposed.apply_tenant("shop")
     exposed.apply_tenant("other")
-    every_scope = "--scope=write,read,delete"
+    every_scope = "--scope=write,read,delete,rules"
     keys = {
-        scope: exposed.create_key(scope, "--tenant=shop", "--scope", scope) for scope in ("write", "read", "delete")
+        scope: exposed.create_key(scope, "--tenant=shop", "--scope", scope)
+        for scope in ("write", "read", "delete", "rules")
     }
     keys |= {
         "wrong": "x" * 40,
@@ -167,13 +179,8 @@ def grpc_routes(core, edge):
     proto = (ROOT / "proto/admin/tributary/admin/v1/admin.proto").read_text()
     for service, body in re.findall(r"^service (\w+) \{(.*?)^\}", proto, re.M | re.S):
         for name in re.findall(r"rpc (\w+)\(", body):
-            allowed = (
-                READ
-                if name in ("Explain", "PlanQuery")
-                else OBSERVERS
-                if re.match("Status|List|Get", name)
-                else OPERATOR
-            )
+            allowed = OBSERVERS if re.match("Status|List|Get", name) else OPERATOR
+            allowed = METHODS_OF_TENANTS.get(name, allowed)
             if service != "Admin":
                 # All but these two need a signature, a flow or a session in the message, and these calls have none.
                 allowed = ALL if name in ("Begin", "Logout") else None
@@ -231,10 +238,8 @@ def test_each_grpc_method_admits_exactly_the_credentials_that_it_should(exposed,
     with contextlib.ExitStack() as channels:
         for node, port, method, allowed in grpc_routes(*exposed.cores, *exposed.edges):
             # A rotation would end the sessions, so that method gets a message that cannot be decoded.
-            # Those for Explain and PlanQuery name the tenant.
-            message = {"RotateCa": b"\xff", "Explain": b"\n\x04shop", "PlanQuery": b"\n\x04shop"}.get(
-                method.rsplit("/")[-1], b""
-            )
+            name = method.rsplit("/")[-1]
+            message = b"\xff" if name == "RotateCa" else b"\n\x04shop" if name in METHODS_OF_TENANTS else b""
             for kind in KINDS:
                 channel = connect(node.port(port), certificates.get(kind))
                 code, _ = otlp.grpc_call_on(channel, method, message, metadata=list(headers[kind].items()))

@@ -105,7 +105,7 @@ def test_otel_cli_and_the_python_sdk_may_send_any_credentials_on_loopback(server
     answer = server.await_total(f'{CALLS}{{service_name="keys"}}', 9)
     assert by_label(answer, "span_name") == {"cli": 2, "sdk-http": 3, "sdk-grpc": 4}
     for series in map(dict, answer):
-        assert series.keys() == {"__name__", "service_name", "span_name", "span_kind", "status_code"}
+        assert series.keys() == {"__name__", "job", "service_name", "span_name", "span_kind", "status_code"}
         assert series["span_kind"] in ("SPAN_KIND_CLIENT", "SPAN_KIND_INTERNAL")
         assert series["status_code"] == "STATUS_CODE_UNSET"
 

@@ -80,3 +80,15 @@ impl Operator for Rate {
         Ok(Operand::Vector(frame.without_names_strict()?))
     }
 }
+
+/// The `increase` of one series at each step.
+pub(crate) fn increases(series: &Samples, ranges: SelectorRanges) -> Vec<Option<f64>> {
+    let series = series.without_stale_markers();
+    let windows = ranges.over(&series.times, series.complete_to);
+    let windows = Vec::from_iter(windows.map(|window| RangeCoverage::of(window, &series.times)));
+    let mut values = vec![0.0; windows.len()];
+    let mut present = vec![false; windows.len()];
+    let mut kernel = Extrapolation::new(RangeFunction::Increase, ranges.length);
+    kernel.fill(&series.values, &windows, &mut values, &mut present);
+    values.into_iter().zip(present).map(|(value, is)| is.then_some(value)).collect()
+}

@@ -4,6 +4,7 @@
 //! All of them send batches to a real store with several shards, and ask the engine in PromQL.
 
 mod aggregates;
+mod cutover;
 mod equal_labels;
 mod expectations;
 mod expected;
@@ -15,6 +16,7 @@ mod quantiles;
 mod question;
 mod rates;
 mod samples;
+mod views;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

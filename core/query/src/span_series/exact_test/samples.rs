@@ -16,7 +16,7 @@ use crate::span_series::{Options, SpanSeries};
 use crate::{Engine, Optimization, Params, Steps};
 
 /// A stored series whose samples are given with their times in seconds.
-fn stored(
+pub(super) fn stored(
     labels: &[(&str, &str)],
     samples: impl IntoIterator<Item = (i64, SampleValue)>,
 ) -> DeltaSet {

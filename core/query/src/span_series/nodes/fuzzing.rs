@@ -85,6 +85,7 @@ fn request(op: AggregateOp) -> ShardsRequest {
         idle_ms: 60_000,
         complete_to: None,
         held_at: None,
+        first_counted_ms: None,
         fills_rollups: true,
         bounds_ns: [5].into(),
         only_stored: false,

@@ -47,6 +47,7 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
     };
     let reading = Reading {
         held_at: Some(-3),
+        first_counted_ms: None,
         fills_rollups: true,
         naming: Naming::default(),
         idle_ms: 60,

@@ -282,6 +282,7 @@ impl SpanSeries {
             idle_ms,
             complete_to,
             held_at: self.held_at,
+            first_counted_ms: self.first_counted_ms(),
             fills_rollups: false,
             bounds_ns: Default::default(),
             only_stored: false,

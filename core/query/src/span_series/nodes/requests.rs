@@ -22,7 +22,7 @@ const MAX_STEPS: usize = 1 << 24;
 
 impl From<ReadRequest> for proto::ReadRequest {
     fn from(request: ReadRequest) -> Self {
-        let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
+        let Naming { calls, latency, unit_ns, service, span_name, kind, status, has_job } =
             request.reading.naming;
         proto::ReadRequest {
             tenant: request.selection.tenant.as_str().to_owned(),
@@ -37,10 +37,12 @@ impl From<ReadRequest> for proto::ReadRequest {
                 span_name,
                 kind,
                 status,
+                has_job,
             }),
             idle_ms: request.reading.idle_ms,
             complete_to_ms: request.reading.complete_to,
             held_at_ms: request.reading.held_at,
+            first_counted_ms: request.reading.first_counted_ms,
             fills_rollups: request.reading.fills_rollups,
             bounds_ns: request.reading.bounds_ns.to_vec(),
             only_stored: request.reading.only_stored,
@@ -53,7 +55,7 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
     type Error = DecodeError;
 
     fn try_from(request: proto::ReadRequest) -> Result<Self, DecodeError> {
-        let proto::Naming { calls, latency, unit_ns, service, span_name, kind, status } =
+        let proto::Naming { calls, latency, unit_ns, service, span_name, kind, status, has_job } =
             request.naming.filter(|naming| naming.unit_ns > 0).ok_or(Bad("naming"))?;
         let tenant = read_tenant(&request.tenant)?;
         let matchers = request.matchers.into_iter().map(read_matcher).collect::<Result<_, _>>()?;
@@ -61,10 +63,20 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
         Ok(ReadRequest {
             selection: Selection { tenant, matchers, start: request.start_ms, end: request.end_ms },
             reading: Reading {
-                naming: Naming { calls, latency, unit_ns, service, span_name, kind, status },
+                naming: Naming {
+                    calls,
+                    latency,
+                    unit_ns,
+                    service,
+                    span_name,
+                    kind,
+                    status,
+                    has_job,
+                },
                 idle_ms: request.idle_ms.saturating_abs(),
                 complete_to: request.complete_to_ms,
                 held_at: request.held_at_ms,
+                first_counted_ms: request.first_counted_ms,
                 fills_rollups: request.fills_rollups,
                 bounds_ns: layout.bounds_ns().into(),
                 only_stored: request.only_stored,

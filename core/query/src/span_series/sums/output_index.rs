@@ -7,10 +7,15 @@
 use std::collections::HashMap;
 
 use tributary_model::codec::{DecodeError, Reader};
-use tributary_model::{Family, Field, Group, Labels, METRIC_NAME, Metric, Naming};
+use tributary_model::{
+    Family, Field, Group, JOB, Labels, METRIC_NAME, Metric, Naming, SERVICE_NAMESPACE,
+};
 
 use crate::eval::KeyOf;
 use crate::span_series::requested_series::RequestedSeries;
+
+/// Stands in the place of a field's index for the label `job`, which is derived from two fields.
+const JOB_INDEX: usize = usize::MAX;
 
 /// The labels of outputs, each with its number.
 #[derive(Debug, Default)]
@@ -65,6 +70,8 @@ pub(super) struct OutputIndex<'a> {
     known: HashMap<Vec<u8>, usize>,
     /// The memory of a key of `known`.
     key: Vec<u8>,
+    /// The label `job` of the present group.
+    job: String,
     /// The key and the output of the latest group, which the next one often shares.
     previous: (Vec<u8>, usize),
 }
@@ -79,6 +86,10 @@ struct Shape {
     tested: Vec<Option<usize>>,
     /// The labels that are kept, with the indexes of their fields.
     kept: Vec<(String, usize)>,
+    /// Whether `tested` or `kept` has [`JOB_INDEX`].
+    needs_job: bool,
+    /// The index of the field that has the service's namespace.
+    namespace: Option<usize>,
 }
 
 impl<'a> OutputIndex<'a> {
@@ -97,6 +108,7 @@ impl<'a> OutputIndex<'a> {
             latest: 0,
             known: HashMap::new(),
             key: Vec::new(),
+            job: String::new(),
             previous: (Vec::new(), 0),
         }
     }
@@ -121,8 +133,13 @@ impl<'a> OutputIndex<'a> {
                     self.shapes.len() - 1
                 });
         }
-        let Shape { tested, kept, .. } = &self.shapes[self.latest];
-        let value = |field: usize| group.values[field].1;
+        let Shape { tested, kept, needs_job, namespace, .. } = &self.shapes[self.latest];
+        if *needs_job {
+            let namespace = namespace.map_or("", |field| group.values[field].1);
+            Naming::write_job(namespace, group.service(), &mut self.job);
+        }
+        let job = self.job.as_str();
+        let value = |field: usize| group.values.get(field).map_or(job, |(_, value)| value);
         let mut matchers = self.requested.group_matchers().iter().zip(tested);
         if !matchers.all(|(matcher, field)| matcher.matches(field.map_or("", value))) {
             return None;
@@ -160,15 +177,21 @@ impl<'a> OutputIndex<'a> {
             let found = fields.values.iter().position(|(field, _)| *field == all[*index]);
             *index = found.expect("a label has a value");
         }
+        if self.naming.has_job && group.family != Family::Otlp {
+            kept.push((JOB.into(), JOB_INDEX));
+        }
         let held =
             |label: &str| kept.iter().find(|(name, _)| name == label).map(|(_, field)| *field);
         let matchers = self.requested.group_matchers().iter();
-        let tested = matchers.map(|matcher| held(matcher.name())).collect();
+        let tested = Vec::from_iter(matchers.map(|matcher| held(matcher.name())));
+        let namespace = held(SERVICE_NAMESPACE);
         if let Some(grouping) = &self.grouping {
             kept.retain(|(label, _)| grouping.keeps(label));
         }
         let fields = fields.values.iter().map(|(field, _)| field.name().into()).collect();
-        Shape { family: group.family, fields, tested, kept }
+        let needs_job =
+            tested.contains(&Some(JOB_INDEX)) || kept.iter().any(|of| of.1 == JOB_INDEX);
+        Shape { family: group.family, fields, tested, kept, needs_job, namespace }
     }
 }
 

@@ -69,4 +69,5 @@ pub(super) async fn lacking_label(
 fn is_certain(label: &str, aggregates: &Family, naming: &Naming) -> bool {
     [METRIC_NAME, "le", &naming.service, &naming.kind, &naming.status].contains(&label)
         || aggregates.keeps_label(label)
+        || naming.is_job(label)
 }

@@ -15,6 +15,8 @@ pub(super) struct StepRanges {
     function: SampleFunction,
     pub(super) firsts: Vec<TimeMs>,
     pub(super) lasts: Vec<TimeMs>,
+    /// The time by which a rate is divided at each step.
+    lengths: Vec<TimeMs>,
     /// Whether some range has no boundary: see `Reading::fills_rollups`.
     has_empty_ranges: bool,
     /// Whether some range is shorter than its last window.
@@ -47,7 +49,25 @@ impl StepRanges {
         let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
         let is_wider = |last: &TimeMs| function.range_ms() < boundaries.width_at(*last);
         let has_wider_windows = !function.is_latest() && lasts.iter().any(is_wider);
-        StepRanges { boundaries, function, firsts, lasts, has_empty_ranges, has_wider_windows }
+        let lengths = firsts.iter().zip(&lasts).map(|(first, last)| last - first).collect();
+        StepRanges {
+            boundaries,
+            function,
+            firsts,
+            lasts,
+            lengths,
+            has_empty_ranges,
+            has_wider_windows,
+        }
+    }
+
+    /// Takes the windows up to a time out of all ranges. Rates are still those of the whole ranges.
+    pub(super) fn begin_at(&mut self, time_ms: TimeMs) {
+        let boundary = self.boundaries.at_or_before(time_ms);
+        for (first, last) in self.firsts.iter_mut().zip(&self.lasts) {
+            *first = boundary.min(*last).max(*first);
+            self.has_empty_ranges |= first == last;
+        }
     }
 
     /// The steps to which the window with this end adds. The search begins at `near`, which should
@@ -91,7 +111,7 @@ impl StepRanges {
     /// The value of the function at a step whose windows add up to `sum`.
     #[inline]
     pub(super) fn value(&self, step: usize, sum: f64) -> f64 {
-        let rate = || sum / seconds(self.lasts[step] - self.firsts[step]);
+        let rate = || sum / seconds(self.lengths[step]);
         match self.function {
             SampleFunction::Rate { .. } => rate(),
             SampleFunction::Increase { range_ms } if self.wider_window_ms(step).is_some() => {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tributary_model::Metric;
+use tributary_model::{Family, Metric};
 
 use super::output_sums::OutputSums;
 use super::request::{Content, SumsRequest, Target};
@@ -117,12 +117,14 @@ impl Table {
             let SumsRequest { aggregate, reading, cutoffs, .. } = &*self.request;
             let boundaries = Boundaries { window_ms, cutoffs: *cutoffs };
             let complete_to = reading.complete_to.min(Some(reading.held_at.unwrap_or(TimeMs::MAX)));
-            self.ranges.push(Arc::new(StepRanges::of(
-                aggregate,
-                complete_to,
-                boundaries,
-                reading.fills_rollups,
-            )));
+            let mut ranges =
+                StepRanges::of(aggregate, complete_to, boundaries, reading.fills_rollups);
+            if let Some(time_ms) = reading.first_counted_ms
+                && let Some((Family::Spans, _)) = self.request.named()
+            {
+                ranges.begin_at(time_ms);
+            }
+            self.ranges.push(Arc::new(ranges));
             self.ranges.len() - 1
         });
         &self.ranges[at]

@@ -37,7 +37,7 @@ impl RuleFill<'_> {
         let absent = self.await_data(chunk.end).await?;
         // The timestamp before shows which series end at the first one.
         let steps = Steps { start: chunk.start - chunk.step, ..chunk };
-        let querier = context.querier(&scheduled.tenant, &absent, "backfill".into());
+        let querier = context.querier(scheduled, &absent, "backfill".into());
         let Value::Matrix(found) = querier.range(&rule.query, steps).await?.value else {
             unreachable!("a range query returns a matrix")
         };

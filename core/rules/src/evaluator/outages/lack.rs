@@ -87,7 +87,8 @@ fn late_edge(
     }
     let catalogue = context.catalogue.borrow().clone();
     let lineages = catalogue.lineages(&scheduled.tenant);
-    let fed = lineages.fed(scheduled.id_of(rule), &edge.feed, &context.rules.options.naming);
+    let fed =
+        lineages.fed(scheduled.id_of(rule), &edge.feed, &context.rules.views(&scheduled.tenant));
     let EdgeWatermark { name, watermark_ms, .. } = edge.clone();
     // Samples are ahead of the watermark by the edge's usual lag.
     let reach_ms = i64::from(edge.feed.max_lag_ms.unwrap_or(0))

@@ -126,9 +126,15 @@ impl TargetTask {
             }
         }
         let is_awaited = |edge: &&EdgeWatermark| {
-            let naming = &context.rules.options.naming;
+            let views = context.rules.views(&target.tenant);
             let feeds = |selector: &Vec<_>| {
-                !FedSeries::select(&edge.feed, &target.tenant, selector, naming).is_empty()
+                !FedSeries::select(
+                    &edge.feed,
+                    &target.tenant,
+                    selector,
+                    &views.naming_for(selector),
+                )
+                .is_empty()
             };
             Delay::of(edge, &freshness) != Delay::Late || target.selectors.iter().any(feeds)
         };

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
-use tributary_model::{Rename, SPAN_WEIGHT, SpanFilter, SpanProcessing};
+use tributary_model::{
+    Family, MAX_DIMENSIONS, Naming, Rename, Replacement, SPAN_WEIGHT, SpanFilter, SpanProcessing,
+};
 use tributary_span_names::{ServiceTemplates, Template, TemplateState};
 use tributary_traffic::otlp;
 
@@ -145,4 +147,67 @@ fn filters_come_first_then_kept_names_then_routes_then_templates() {
         ("Users#show", 1),
     ];
     assert_groups_with(&config, spans, &expected);
+}
+
+#[test]
+fn replacements_apply_in_order_and_cannot_grow_a_name_without_bound() {
+    let rule =
+        |pattern: &str, with: &str| Replacement { pattern: pattern.into(), with: with.into() };
+    let replace = vec![rule(r"\?.*", ""), rule("^GET /products/.*$", "GET /products/{id}")];
+    let spans = ["GET /products/AB?c=1", "GET /products/C", "GET /?a"].map(|name| with(name, &[]));
+    let rules = SpanProcessing { replace, ..SpanProcessing::default() };
+    assert_groups(rules, spans.into(), &[("GET /", 1), ("GET /products/{id}", 2)]);
+
+    let replace = [vec![rule(".", "$0$0$0$0$0$0$0$0"); 20], vec![rule(".+", "long")]].concat();
+    let rules = SpanProcessing { replace, ..SpanProcessing::default() };
+    assert_groups(rules, vec![with("é", &[])], &[("long", 1)]);
+}
+
+#[test]
+fn a_filter_can_test_the_kind() {
+    let drop =
+        vec![SpanFilter { span_kind: Some("SPAN_KIND_INTERNAL".into()), ..Default::default() }];
+    let spans =
+        vec![Span { kind: 1, ..with("inner", &[]) }, Span { kind: 2, ..with("outer", &[]) }];
+    assert_groups(SpanProcessing { drop, ..SpanProcessing::default() }, spans, &[("outer", 1)]);
+}
+
+/// The label sets of a request's spans, without the service.
+fn label_sets(walker: &mut TestWalker, spans: Vec<Span>) -> Vec<String> {
+    let folded = walker.fold(&request(spans).encode_to_vec(), &Tenant::default()).unwrap();
+    let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
+    let groups = layouts.flat_map(|layout| layout.groups.values()).map(|content| &content.group);
+    let text = |group| {
+        let mut labels = Naming::default().labels(group);
+        labels.retain(|name| !name.starts_with('s') || name == "span_name");
+        labels.to_string()
+    };
+    let mut found = Vec::from_iter(groups.filter(|group| group.family == Family::Spans).map(text));
+    found.sort();
+    found
+}
+
+#[test]
+fn dimensions_can_have_defaults_and_globs_and_fields_can_be_excluded() {
+    let rules = SpanProcessing {
+        dimension_globs: vec!["http.*".into(), "db.**".into()],
+        dimension_defaults: [("tier".into(), "free".into())].into(),
+        exclude_dimensions: vec!["span.name".into()],
+        ..SpanProcessing::default()
+    };
+    let mut walker =
+        TestWalker::new(&Config { rules, dimensions: vec!["tier".into()], ..Config::default() });
+    let first =
+        || with("a", &[("http.route", "/"), ("http.request.method", "GET"), ("tier", "gold")]);
+    let of_first = r#"{http_route="/",tier="gold"}"#;
+    assert_eq!(label_sets(&mut walker, vec![first()]), [of_first]);
+    let second = with("b", &[("http.method", "PUT"), ("db.operation.name", "SELECT")]);
+    let of_second = r#"{db_operation_name="SELECT",http_method="PUT",tier="free"}"#;
+    assert_eq!(label_sets(&mut walker, vec![first(), second]), [of_second, of_first]);
+
+    // Too many keys in one request cost the next request none of its own.
+    let keys = Vec::from_iter((0..300).map(|number| format!("http.a{number}")));
+    let hostile = with("c", &Vec::from_iter(keys.iter().map(|key| (key.as_str(), "x"))));
+    assert_eq!(label_sets(&mut walker, vec![hostile])[0].matches('=').count(), MAX_DIMENSIONS);
+    assert_eq!(label_sets(&mut walker, vec![first()]), [of_first]);
 }

@@ -98,5 +98,6 @@ fn shares_label(aggregate: &Group, label: &str, naming: &Naming) -> bool {
         !matches!(field, Field::Dimension(_)) && naming.label(field) == label
     };
     aggregate.family.keeps_label(label)
+        || naming.is_job(label)
         || (!Naming::is_exported_label(label) && aggregate.fields().any(is_own_label))
 }

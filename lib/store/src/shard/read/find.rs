@@ -136,9 +136,11 @@ impl View {
             return Ok(groups);
         }
         // Whether a group has an `exported_…` label depends on its other labels. So a matcher on
-        // such a label that also accepts a missing one excludes no group here.
-        let is_usable =
-            |matcher: &&Matcher| !Naming::is_exported_label(matcher.name()) || !matcher.matches("");
+        // such a label that also accepts a missing one excludes no group here. No field has `job`.
+        let is_usable = |matcher: &&Matcher| {
+            let is_doubtful = Naming::is_exported_label(matcher.name()) && matcher.matches("");
+            !is_doubtful && !naming.is_job(matcher.name())
+        };
         let matchers: Vec<_> = matchers.iter().copied().filter(is_usable).collect();
         let carries = |matcher: &Matcher, field: &str| {
             let span_groups =

@@ -197,7 +197,8 @@ impl Collector<'_> {
     /// another entry with its outline has been listed.
     fn may_add(&self, entry: &IndexEntry<'_>) -> bool {
         let ListingSubject::Values(label) = self.listing.subject() else { return true };
-        let mut may_add = !self.known.has_listed(entry, Depth::Outline);
+        let mut may_add =
+            self.request.data.derives(label) || !self.known.has_listed(entry, Depth::Outline);
         entry.read_fields(|field, value| {
             may_add |= self.request.data.may_hold(label, field) && self.listing.wants_text(value);
         });

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use tributary_model::Naming;
+use tributary_model::{Field, JOB, Naming, SERVICE_NAMESPACE};
 
 use super::request::ListedData;
 use crate::index::{Directory, IndexField};
@@ -13,12 +13,20 @@ pub(super) struct PartLabels<'a> {
     pub(super) fields: Vec<(Cow<'a, str>, &'a IndexField)>,
     /// The labels, without `exported_`, that several fields of span metrics compete for.
     conflicts: BTreeSet<String>,
+    /// Whether the label `job` of some groups is more than their service.
+    has_namespaced_jobs: bool,
 }
 
 impl<'a> PartLabels<'a> {
     pub(super) fn of(directory: &'a Directory, data: ListedData<'_>) -> Self {
         let labelled = |field: &'a IndexField| Some((data.label_of(&field.name)?, field));
-        let fields = Vec::from_iter(directory.fields().iter().filter_map(labelled));
+        let mut fields = Vec::from_iter(directory.fields().iter().filter_map(labelled));
+        let mut has_namespaced_jobs = false;
+        if data.derives(JOB) {
+            has_namespaced_jobs = fields.iter().any(|(label, _)| label == SERVICE_NAMESPACE);
+            let service = directory.fields().iter().find(|of| of.name == Field::Service.name());
+            fields.extend(service.map(|service| (JOB.into(), service)));
+        }
         let mut conflicts = BTreeSet::new();
         if matches!(data, ListedData::SpanMetrics { .. }) {
             let mut taken = BTreeSet::new();
@@ -29,7 +37,7 @@ impl<'a> PartLabels<'a> {
                 }
             }
         }
-        PartLabels { fields, conflicts }
+        PartLabels { fields, conflicts, has_namespaced_jobs }
     }
 
     /// The field that holds a label which is not ambiguous. `None` if nothing has the label.
@@ -37,9 +45,10 @@ impl<'a> PartLabels<'a> {
         self.fields.iter().find(|(other, _)| other == label).map(|(_, field)| *field)
     }
 
-    /// Whether it depends on a group's other labels which field this label holds.
+    /// Whether it depends on a group's other labels which field this label holds, if any.
     pub(super) fn is_ambiguous(&self, label: &str) -> bool {
         self.conflicts.contains(Naming::unexported_label(label))
+            || (self.has_namespaced_jobs && label == JOB)
     }
 
     pub(super) fn has_ambiguous(&self) -> bool {

@@ -80,6 +80,11 @@ impl ListedData<'_> {
         }
     }
 
+    /// Whether this is the label `job`, and span metrics derive it from other labels.
+    pub(super) fn derives(self, label: &str) -> bool {
+        matches!(self, ListedData::SpanMetrics { naming, .. } if naming.is_job(label))
+    }
+
     pub(super) fn hides(self, label: &str) -> bool {
         matches!(self, ListedData::OtlpCounters) && label == NativeHistogram::PART_LABEL
     }

@@ -1,0 +1,91 @@
+//! Warns if old series that the cutover hides have clearly more calls than the spans. That happens
+//! while only some pods of a service send their spans here, or only a sample of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tributary_model::{Metric, MetricViews, Tenant};
+use tributary_store::Matcher;
+
+use super::increases::Counters;
+use super::old_metrics::{OldMetrics, OldService};
+use super::recent::Recent;
+use super::unnamed;
+use crate::source::{MAX_HOLD_MS, Selection, SourceError, TimeMs};
+use crate::span_series::SpanSeries;
+use crate::steps::Steps;
+
+/// The calls are compared in so long a period at the end of a query.
+const PERIOD_MS: TimeMs = 600_000;
+const MINUTE_MS: TimeMs = 60_000;
+/// The old calls have to exceed the spans by this factor and this number. A Collector's counters rise
+/// once a minute, so they can be a tenth off in the period.
+const CLEARLY_MORE: (f64, f64) = (1.25, 20.0);
+
+/// By tenant and the end of the period: the services that lack calls, with both numbers.
+pub(super) type HiddenCalls = Recent<(Tenant, TimeMs), Arc<[(String, f64, f64)]>>;
+
+impl SpanSeries {
+    pub(super) async fn warning_of_hidden_calls(
+        &self,
+        views: &MetricViews,
+        old: &OldMetrics,
+        on_service: &[&Matcher],
+        selection: &Selection,
+    ) -> Result<Option<String>, SourceError> {
+        let end = selection.end.min(self.clock.now_ms() - MAX_HOLD_MS) / MINUTE_MS * MINUTE_MS;
+        let key = (selection.tenant.clone(), end);
+        let lacking = if let Some(known) = self.history.hidden_calls.get(&key) {
+            known
+        } else {
+            let period = Selection { start: end - PERIOD_MS, end, ..selection.clone() };
+            let found = Box::pin(self.services_that_lack_calls(views, old, &period)).await?;
+            self.history.hidden_calls.put(key, found.clone(), Duration::from_secs(60));
+            found
+        };
+        let is_selected = |service: &str| on_service.iter().all(|matcher| matcher.matches(service));
+        let mut selected = lacking.iter().filter(|(service, ..)| is_selected(service));
+        let Some((service, old_calls, spans)) = selected.next() else { return Ok(None) };
+        let others = match selected.count() {
+            0 => String::new(),
+            count => format!(", and {count} more services differ too"),
+        };
+        Ok(Some(format!(
+            "the old system's series of {service} are hidden since its cutover, but have {old_calls:.0} calls in ten minutes in which {spans:.0} spans were counted here{others}: send all spans here, or set a later metrics.cutover in the tenant's file"
+        )))
+    }
+
+    async fn services_that_lack_calls(
+        &self,
+        views: &MetricViews,
+        old: &OldMetrics,
+        period: &Selection,
+    ) -> Result<Arc<[(String, f64, f64)]>, SourceError> {
+        let tenant = &period.tenant;
+        let names = old.services.iter().map(OldService::name).collect();
+        let cutovers = self.cutovers(views.cutover, names, period).await?;
+        let hidden = old.services.iter().filter(|of| cutovers[of.name()] <= period.start);
+        let services = &Vec::from_iter(hidden);
+        let steps = Steps { step: PERIOD_MS, ..Steps::instant(period.end) };
+        let mut old_calls = BTreeMap::<String, f64>::new();
+        for metric in old.with_content(Metric::Calls, "") {
+            let kept = Some(Vec::new());
+            let counters =
+                Counters { tenant, name: &metric.name, services, matchers: Vec::new(), kept };
+            let rows = self.with_naming(unnamed()).increases(&counters, (steps, PERIOD_MS)).await?;
+            for (labels, calls) in rows.0 {
+                let Some(service) = OldService::of(&labels) else { continue };
+                let most = old_calls.entry(service.name().into()).or_default();
+                *most = most.max(calls[0].unwrap_or_default());
+            }
+        }
+        let names = Vec::from_iter(old_calls.keys().map(String::as_str));
+        let spans = BTreeMap::from_iter(self.calls_by_service(tenant, &names, steps).await?);
+        let with_spans = old_calls.iter().map(|(service, calls)| {
+            (service.clone(), *calls, spans.get(&**service).map_or(0.0, |spans| spans[0]))
+        });
+        let (factor, number) = CLEARLY_MORE;
+        Ok(with_spans.filter(|(_, calls, spans)| *calls > factor * spans + number).collect())
+    }
+}

@@ -1,0 +1,127 @@
+//! The increases of stored counters, which the shards compute where they can.
+
+use std::collections::BTreeMap;
+
+use tributary_model::{Labels, METRIC_NAME, Tenant};
+use tributary_store::Matcher;
+
+use super::name_matcher;
+use super::old_metrics::OldService;
+use crate::annotations::Annotations;
+use crate::eval::{KeyOf, SelectorRanges, increases, prepare};
+use crate::plan::RangeFunction;
+use crate::scan::{ScanOptions, ScanRequest};
+use crate::source::{AggregateOp, AggregatedSeries, Aggregation, Grouping, SourceError, TimeMs};
+use crate::span_series::SpanSeries;
+use crate::steps::Steps;
+
+/// The value of each series at each step.
+#[derive(Default)]
+pub(super) struct Rows(pub(super) BTreeMap<Labels, Vec<Option<f64>>>);
+
+/// Old series of one metric.
+pub(super) struct Counters<'a> {
+    pub(super) tenant: &'a Tenant,
+    pub(super) name: &'a str,
+    /// They are sorted.
+    pub(super) services: &'a [&'a OldService],
+    pub(super) matchers: Vec<Matcher>,
+    /// The labels by which they are added up, besides that of the service. `None` keeps all.
+    pub(super) kept: Option<Vec<String>>,
+}
+
+impl SpanSeries {
+    /// Computes Prometheus's `increase` of counters. This source must not take them for span metrics.
+    pub(super) async fn increases(
+        &self,
+        counters: &Counters<'_>,
+        (steps, range_ms): (Steps, TimeMs),
+    ) -> Result<Rows, SourceError> {
+        let mut rows = Rows::default();
+        for (service_label, mut matchers) in OldService::selectors(counters.services) {
+            matchers.push(name_matcher(counters.name));
+            matchers.extend(counters.matchers.iter().cloned());
+            let grouping = counters.kept.clone().map(|mut labels| {
+                labels.push(service_label.into());
+                labels.sort();
+                labels.dedup();
+                Grouping::By(labels)
+            });
+            let request = ScanRequest {
+                tenant: counters.tenant.clone(),
+                matchers,
+                steps,
+                offset: 0,
+                range_ms,
+                function: Some(RangeFunction::Increase),
+                aggregation: grouping
+                    .clone()
+                    .map(|grouping| Aggregation { op: AggregateOp::Sum, grouping }),
+                options: ScanOptions {
+                    computes_samples: true,
+                    computes_deltas: true,
+                    ..Default::default()
+                },
+            };
+            let result = Box::pin(self.read_scan(&request, false)).await?;
+            let key = grouping.as_ref().map_or(KeyOf::AllBut(&[]), KeyOf::from);
+            let output = |labels: &Labels| Labels::from_pairs(key.key(labels));
+            result.rows.into_iter().for_each(|part| rows.add_all(part, steps.count(), output));
+            // The shards leave stored series that stand beside OTLP deltas to their caller.
+            let samples = prepare(result.samples.series, true, &mut Annotations::default());
+            let ranges = SelectorRanges {
+                steps,
+                offset: 0,
+                at: None,
+                length: range_ms,
+                cutoffs: result.cutoffs,
+            };
+            for series in samples.map_err(|error| SourceError::Store(error.to_string()))? {
+                rows.add(output(&series.labels), increases(&series, ranges));
+                self.options.check_points(rows.0.len() * steps.count())?;
+                tokio::task::consume_budget().await;
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl Rows {
+    pub(super) fn add(&mut self, labels: Labels, values: Vec<Option<f64>>) {
+        if values.iter().all(Option::is_none) {
+            return;
+        }
+        let sums = self.0.entry(labels).or_insert_with(|| vec![None; values.len()]);
+        for (sum, value) in sums.iter_mut().zip(values) {
+            *sum = sum.iter().copied().chain(value).reduce(|a, b| a + b);
+        }
+    }
+
+    /// Adds each series, and each bucket of a histogram, under the labels that `output` gives it.
+    pub(super) fn add_all(
+        &mut self,
+        all: AggregatedSeries,
+        steps: usize,
+        output: impl Fn(&Labels) -> Labels,
+    ) {
+        let mut flat = AggregatedSeries::default();
+        flat.append(all, steps);
+        let cells = flat.values.chunks_exact(steps).zip(flat.present.chunks_exact(steps));
+        for (labels, (values, present)) in flat.labels.iter().zip(cells) {
+            let values = values.iter().zip(present).map(|(value, is)| is.then_some(*value));
+            self.add(output(labels), values.collect());
+        }
+    }
+
+    /// `metric` is the name of the metric from which the values were computed.
+    pub(super) fn into_series(self, metric: &str) -> AggregatedSeries {
+        let mut series = AggregatedSeries { metric: metric.into(), ..AggregatedSeries::default() };
+        for (mut labels, values) in self.0 {
+            labels.remove(METRIC_NAME);
+            series.labels.push(labels);
+            series.values.extend(values.iter().map(|value| value.unwrap_or_default()));
+            series.present.extend(values.iter().map(Option::is_some));
+        }
+        series
+    }
+}

@@ -1,0 +1,87 @@
+//! Dimensions that a tenant names by globs, such as `http.*`.
+//!
+//! The fast path finds attributes by a fixed list of keys. So a request is first searched for keys
+//! that match, and the list is built again when it lacks one. Only tenants with globs pay for that
+//! pass.
+
+use std::collections::BTreeSet;
+
+use regex::bytes::RegexSet;
+use tributary_model::{MAX_DIMENSIONS, SpanProcessing};
+
+use crate::config::Config;
+use crate::pod::POD_ATTRIBUTES;
+use crate::wire::{BrokenWire, each_message};
+
+/// Longer keys are no dimensions, as in a configuration.
+const MAX_KEY_BYTES: usize = 255;
+
+#[derive(Debug)]
+pub(super) struct Globs {
+    patterns: RegexSet,
+    /// The keys that have matched, apart from the configured dimensions.
+    found: BTreeSet<String>,
+}
+
+impl Globs {
+    /// Returns `None` if there are no globs.
+    pub(super) fn new(config: &Config) -> Option<Self> {
+        let globs = &config.rules.dimension_globs;
+        let pattern = |glob: &String| format!("^(?s:{})$", SpanProcessing::glob_pattern(glob));
+        let patterns = RegexSet::new(globs.iter().map(pattern)).ok()?;
+        (!globs.is_empty()).then(|| Globs { patterns, found: BTreeSet::new() })
+    }
+
+    pub(super) fn keys(&self) -> &BTreeSet<String> {
+        &self.found
+    }
+
+    /// Adds the keys that a request needs, and returns whether any was new. If they are too many, the
+    /// keys of earlier requests are forgotten, and of the request's own those that sort first are kept.
+    pub(super) fn add_keys_of<'a>(&mut self, request: &'a [u8], config: &Config) -> bool {
+        let most = MAX_DIMENSIONS.saturating_sub(config.dimensions.len());
+        let mut needed = BTreeSet::new();
+        let mut visit = |key: &'a [u8]| {
+            if (1..=MAX_KEY_BYTES).contains(&key.len())
+                && self.patterns.is_match(key)
+                && let Ok(key) = str::from_utf8(key)
+                && !config.dimensions.iter().any(|name| name == key)
+                && needed.insert(key)
+                && needed.len() > most
+            {
+                needed.pop_last();
+            }
+        };
+        POD_ATTRIBUTES.into_iter().map(str::as_bytes).for_each(&mut visit);
+        // The walk reports what is broken. It skips a broken span, and so does this.
+        let _ = each_key(request, visit);
+        if needed.iter().all(|key| self.found.contains(*key)) {
+            return false;
+        }
+        self.found.extend(needed.iter().copied().map(String::from));
+        if self.found.len() > most {
+            self.found.retain(|key| needed.contains(&**key));
+        }
+        true
+    }
+}
+
+/// Visits the keys of the attributes of all resources and spans.
+fn each_key<'a>(request: &'a [u8], mut visit: impl FnMut(&'a [u8])) -> Result<(), BrokenWire> {
+    // The numbers of the fields on the way from a `ResourceSpans` to a key.
+    const IN_RESOURCE: [u32; 3] = [1, 1, 1];
+    const IN_SPANS: [u32; 4] = [2, 2, 9, 1];
+    each_message(request, 1, |block| {
+        descend(block, &IN_RESOURCE, &mut visit);
+        descend(block, &IN_SPANS, &mut visit);
+        Ok(())
+    })
+}
+
+fn descend<'a>(message: &'a [u8], path: &[u32], visit: &mut impl FnMut(&'a [u8])) {
+    let Some((field, rest)) = path.split_first() else { return visit(message) };
+    let _ = each_message(message, *field, |inner| {
+        descend(inner, rest, visit);
+        Ok::<_, BrokenWire>(())
+    });
+}

@@ -1,0 +1,77 @@
+//! An entry of a tenant's `metrics.dimensions`: a name, or a mapping as in the Collector's span
+//! metrics connector.
+
+use serde::{Deserialize, Serialize};
+use tributary_model::SpanProcessing;
+
+use crate::checks::Checks;
+use crate::sections::edge::{check_attribute, check_attributes};
+use crate::yaml::quoted;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "the name of an attribute, a mapping with name and perhaps default, or a mapping with glob"
+)]
+pub(crate) enum Dimension {
+    Name(String),
+    Named {
+        name: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        default: Option<String>,
+    },
+    Glob {
+        glob: String,
+    },
+}
+
+/// Returns the names, and moves the defaults and the globs into `rules`.
+pub(crate) fn split(all: Vec<Dimension>, rules: &mut SpanProcessing) -> Vec<String> {
+    let mut names = Vec::new();
+    for dimension in all {
+        match dimension {
+            Dimension::Name(name) => names.push(name),
+            Dimension::Named { name, default } => {
+                rules.dimension_defaults.extend(default.map(|value| (name.clone(), value)));
+                names.push(name);
+            }
+            Dimension::Glob { glob } => rules.dimension_globs.push(glob),
+        }
+    }
+    names
+}
+
+/// The reverse of [`split`].
+pub(crate) fn join(names: Vec<String>, rules: &SpanProcessing) -> Vec<Dimension> {
+    let named = names.into_iter().map(|name| match rules.dimension_defaults.get(&name) {
+        Some(value) => Dimension::Named { name, default: Some(value.clone()) },
+        None => Dimension::Name(name),
+    });
+    let globs = rules.dimension_globs.iter().map(|glob| Dimension::Glob { glob: glob.clone() });
+    named.chain(globs).collect()
+}
+
+pub(crate) fn check(all: &[Dimension], checks: &mut Checks) {
+    let text = |dimension: &Dimension| match dimension {
+        Dimension::Name(name) | Dimension::Named { name, .. } => name.clone(),
+        Dimension::Glob { glob } => glob.clone(),
+    };
+    check_attributes("dimensions", &Vec::from_iter(all.iter().map(text)), checks);
+    for (at, dimension) in all.iter().enumerate() {
+        let field = format!("dimensions[{at}]");
+        match dimension {
+            Dimension::Glob { glob } if glob.contains(['[', '{', '\\']) => {
+                checks.invalid(
+                    &field,
+                    quoted(glob),
+                    "a glob with no other wildcards than *, ** and ?",
+                );
+            }
+            Dimension::Named { default: Some(value), .. } => {
+                check_attribute(&format!("{field}.default"), value, checks);
+            }
+            _ => {}
+        }
+    }
+}
