@@ -13,6 +13,7 @@ mod http_api;
 mod import;
 mod keys;
 mod login;
+mod migrate;
 mod plan;
 mod progress;
 mod rule_checks;
@@ -80,6 +81,9 @@ pub enum Command {
     Plan(plan::PlanArgs),
     /// Copies the samples of a Prometheus-compatible server, and goes on after an interruption
     Import(import::ImportArgs),
+    /// Converts the configuration of a Collector, and compares the answers of an old server
+    #[command(subcommand)]
+    Migrate(migrate::MigrateCommand),
     /// Lists and revokes join tokens
     #[command(subcommand)]
     Token(tokens::TokenCommand),
@@ -115,6 +119,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
             Command::Explain(args) => explain::run(args).await,
             Command::Plan(args) => plan::run(args).await,
             Command::Import(args) => import::run(args).await,
+            Command::Migrate(command) => return migrate::run(command).await,
             Command::Token(command) => tokens::run(command).await,
             Command::Status(args) => return status::run(args).await,
             Command::Loss(command) => losses::run(command).await,
