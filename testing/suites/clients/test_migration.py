@@ -114,7 +114,7 @@ def steady_traffic(client):
         thread.join()
 
 
-@pytest.mark.long(minutes=20)
+@pytest.mark.long(minutes=21)
 @pytest.mark.timeout(1800)
 def test_the_guide_leads_through_the_overlap_without_an_alert_or_a_step(tmp_path):
     """All intervals are the defaults, but for Prometheus's scrapes, which are every 15 s as in its example."""
@@ -125,7 +125,8 @@ def test_the_guide_leads_through_the_overlap_without_an_alert_or_a_step(tmp_path
     alert = {"alert": "RateIsOff", "expr": f"abs({REQUESTS} / {REQUESTS_PER_SECOND} - 1) > 0.2 or absent({REQUESTS})"}
     rules = write_file(tmp_path, "rules.yaml", {"groups": [{"name": "team", "interval": "15s", "rules": [alert]}]})
     p95 = f'histogram_quantile(0.95, sum by (le) (rate({BUCKETS}{{service_name="$service"}}[$__rate_interval])))'
-    panels = [{"title": "Panel", "targets": [{"expr": query}]} for query in (REQUESTS, p95, f"rate({CALLS}[5m])", "up")]
+    queries = REQUESTS, p95, f"rate({CALLS}[5m])", 'up{job="spans"}'
+    panels = [{"title": "Panel", "targets": [{"expr": query}]} for query in queries]
     dashboard = write_file(tmp_path, "dashboard.json", json.dumps({"panels": panels}))
 
     with Server(tmp_path / "node") as node:
@@ -144,7 +145,8 @@ def test_the_guide_leads_through_the_overlap_without_an_alert_or_a_step(tmp_path
             both["exporters"]["otlp_grpc/tributary"] = exporter
             both["service"]["pipelines"]["traces"]["exporters"].append("otlp_grpc/tributary")
             with collector.running(tmp_path, old, both):
-                time.sleep(10 * 60)
+                # A Collector's first flush has zeros, so its rates are right only after the second one.
+                time.sleep(12 * 60)
 
             only_spans = copy.deepcopy(both)
             del only_spans["connectors"], only_spans["service"]["pipelines"]["metrics"]

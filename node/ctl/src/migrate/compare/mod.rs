@@ -27,7 +27,10 @@ use crate::table::{printable, time};
 
 const EXIT_DIFFERENT: u8 = 3;
 const PRINT_EVERY: Duration = Duration::from_secs(2);
-const LEAST_STEP_MS: i64 = 60_000;
+const MINUTE_MS: i64 = 60_000;
+/// A Collector's counters rise once a minute. At steps of whole minutes, the old server's rates
+/// would all be too low or all too high.
+const STEP_SHIFT_MS: i64 = 15_000;
 const MAX_STEPS: i64 = 120;
 
 #[derive(Args)]
@@ -74,9 +77,9 @@ struct Comparison {
 }
 
 pub(super) async fn run(args: &CompareArgs) -> Result<u8> {
-    let step = LEAST_STEP_MS * ((args.to - args.from) / MAX_STEPS / LEAST_STEP_MS + 1);
+    let step = MINUTE_MS * ((args.to - args.from) / MAX_STEPS / MINUTE_MS + 1) + STEP_SHIFT_MS;
     let steps = Steps { start: args.from / step * step, end: args.to / step * step, step };
-    ensure!(steps.start < steps.end, "--from has to be at least a minute before --to");
+    ensure!(steps.start < steps.end, "--from has to be at least two minutes before --to");
     let given = args.variables.iter().map(|variable| variable.split_once('='));
     let variables =
         Variables::new(given.collect::<Option<_>>().context("--var takes NAME=VALUE")?, steps);
