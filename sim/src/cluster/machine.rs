@@ -165,6 +165,10 @@ impl<L: Clone + Send + 'static> Machine<L> {
         self.stop.send_replace(true);
     }
 
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.stop.borrow()
+    }
+
     pub(crate) fn lose_power(&self) {
         self.kill(Exit::Killed);
         self.disk.lose_power();

@@ -6,10 +6,12 @@ use futures::future::join_all;
 use tokio::time::sleep;
 use tributary_proto::ShardId;
 
+use super::ca;
 use super::machines::{crash_recovering_edge, stay_down};
 use super::world::World;
 use crate::bucket::BucketFault;
 use crate::cluster::{CoreNode, Outage};
+use crate::plan::Fault;
 use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
 
 /// An edge finds the cores of a restored cluster within this time.
@@ -112,6 +114,9 @@ pub(super) async fn lose_majority(world: &World) {
         let token = cores.token_for(&core.machine.name, true).await;
         let _reserved = core.machine.reserved.lock().await;
         cores.install(core, Some(token)).await;
+    }
+    if world.plan.has(Fault::CaRotations) {
+        ca::replace_if_lost(world).await;
     }
 }
 

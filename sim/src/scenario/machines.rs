@@ -105,7 +105,7 @@ pub(super) async fn fail_core_disk(world: &World) {
     fail_disk(world, &core.machine, &folders).await;
 }
 
-/// Afterwards the edge has to accept a request without a restart.
+/// Afterwards the edge has to accept a request without a restart, unless it is told to stop.
 pub(super) async fn fail_edge_disk(world: &World) -> Result<(), Violation> {
     let clients = &world.clients;
     let edge = one_of(0..world.clients.edges.len());
@@ -114,6 +114,7 @@ pub(super) async fn fail_edge_disk(world: &World) -> Result<(), Violation> {
     let began = Instant::now();
     let request = clients.start(edge, Habit::default());
     while clients.life(edge).is_some_and(|now| now.producer == life.producer)
+        && !clients.edges[edge].machine.is_stopping()
         && !request.is_acked(clients)
     {
         if began.elapsed() > RECOVERY {
