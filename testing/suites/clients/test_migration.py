@@ -114,7 +114,7 @@ def steady_traffic(client):
         thread.join()
 
 
-@pytest.mark.long(minutes=21)
+@pytest.mark.long(minutes=23)
 @pytest.mark.timeout(1800)
 def test_the_guide_leads_through_the_overlap_without_an_alert_or_a_step(tmp_path):
     """All intervals are the defaults, but for Prometheus's scrapes, which are every 15 s as in its example."""
@@ -136,7 +136,9 @@ def test_the_guide_leads_through_the_overlap_without_an_alert_or_a_step(tmp_path
         settings = {"scrape_configs": [scrapes], "remote_write": [{"url": node.url("/api/v1/write")}]}
         with stores.prometheus_3(tmp_path, config=settings) as prometheus, steady_traffic(old):
             with collector.running(tmp_path, old, config):
-                time.sleep(7 * 60)
+                # A Collector's first flush has zeros, and its second one the spans of two minutes. No range that is
+                # checked below may include that.
+                time.sleep(9 * 60)
                 node.ctl_text("import", prometheus.url(), "--from=1h", url)
                 node.ctl("rule", "apply", rules)
             switched = int(time.time())
@@ -145,7 +147,6 @@ def test_the_guide_leads_through_the_overlap_without_an_alert_or_a_step(tmp_path
             both["exporters"]["otlp_grpc/tributary"] = exporter
             both["service"]["pipelines"]["traces"]["exporters"].append("otlp_grpc/tributary")
             with collector.running(tmp_path, old, both):
-                # A Collector's first flush has zeros, so its rates are right only after the second one.
                 time.sleep(12 * 60)
 
             only_spans = copy.deepcopy(both)
