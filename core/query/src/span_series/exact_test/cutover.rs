@@ -193,6 +193,8 @@ async fn a_set_time_hides_the_spans_of_a_rollout_and_a_query_warns_without_it() 
         "{answer:?}"
     );
     assert_eq!(ask(&by_default, &query, steps(6000, 6000, 1)).await.warnings, [""; 0]);
+    let others = format!("sum(rate({CALLS}{{service_name!='cart'}}[5m]))");
+    assert_eq!(ask(&by_default, &others, steps(3000, 3000, 1)).await.warnings, [""; 0]);
 
     let at_time = source(&world, Cutover::At(time_ms(SWITCH_S)));
     for source in [&at_time, &HalfElsewhere::without_losses(&at_time)] {
@@ -259,7 +261,7 @@ async fn only_server_and_consumer_spans_of_an_old_system_are_requests() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pages_include_the_old_time_and_say_so() {
+async fn the_web_ui_includes_the_old_time_and_says_so() {
     let world =
         World::with(merged([requests("cart", SWITCH_S..END_S), old_latency("cart")]), END_S).await;
     let grouping = Grouping::By(vec!["service_name".into()]);
@@ -279,7 +281,7 @@ async fn pages_include_the_old_time_and_say_so() {
     for (found, expected) in
         [(series.calls[0], 6000.0), (slow, 6000.0), (series.sums[0], 1_500_000.0)]
     {
-        assert_all_near(&[found], request.steps, expected, "the page");
+        assert_all_near(&[found], request.steps, expected, "the overview");
     }
     assert!(found.warnings[0].contains("comes from the old system"), "{found:?}");
 
@@ -288,5 +290,5 @@ async fn pages_include_the_old_time_and_say_so() {
     let function = SampleFunction::Increase { range_ms: 10_000 };
     let request = AggregateRequest { steps, function, ..request };
     let found = WithOldSeries(&source).fine_histograms(&request, true).await.unwrap();
-    assert_all_near(&found.series[0].calls, steps, 10.0, "a page with short steps");
+    assert_all_near(&found.series[0].calls, steps, 10.0, "short steps");
 }

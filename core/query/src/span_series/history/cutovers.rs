@@ -1,5 +1,6 @@
 //! Finds the first span of each service in its aggregates, in ever shorter steps. A search goes only
-//! as far as its query needs: one about the present is content with the month.
+//! as far as its query needs: one about the present is content with the month. Late data can only
+//! move a first span back, so a search is repeated only for queries that reach back to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,6 +28,9 @@ const LONGEST_STEPS: i64 = 128;
 /// Late data can move a first span back. The older it is, the rarer that is, so a result is kept for
 /// a tenth of its age, within these limits.
 const LIFETIMES: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(3600)];
+/// Every query searches the last hours for a service without spans. Its whole history is searched
+/// again after this time.
+const LIFETIME_WITHOUT_SPANS: Duration = Duration::from_secs(600);
 
 /// By tenant and service. `None` if the service had no spans.
 pub(super) type FirstSpans = Recent<(Tenant, String), Option<Period>>;
@@ -37,6 +41,12 @@ pub(super) struct Period {
     start_ms: TimeMs,
     /// An index into [`STEPS_MS`].
     level: usize,
+}
+
+impl Period {
+    fn end_ms(self) -> TimeMs {
+        self.start_ms + STEPS_MS[self.level]
+    }
 }
 
 impl SpanSeries {
@@ -52,8 +62,11 @@ impl SpanSeries {
         let mut found = BTreeMap::new();
         let mut unknown = Vec::new();
         let mut without_spans = Vec::new();
+        let is_earlier =
+            |known: &Option<Period>| known.is_some_and(|period| period.end_ms() <= selection.start);
         for service in services.iter().copied() {
-            match self.history.first_spans.get(&(tenant.clone(), service.to_owned())) {
+            let key = (tenant.clone(), service.to_owned());
+            match self.history.first_spans.get_if_fresh_or(&key, is_earlier) {
                 Some(Some(period)) => _ = found.insert(service, period),
                 Some(None) => without_spans.push(service),
                 None => unknown.push(service),
@@ -66,7 +79,8 @@ impl SpanSeries {
         };
         found.extend(self.search(tenant, &unknown, ending_now(0, LONGEST_STEPS)).await?);
         for service in unknown.into_iter().filter(|service| !found.contains_key(service)) {
-            self.history.first_spans.put((tenant.clone(), service.into()), None, LIFETIMES[0]);
+            let key = (tenant.clone(), service.into());
+            self.history.first_spans.put(key, None, service.len(), LIFETIME_WITHOUT_SPANS);
         }
         // Until their first spans are noticed, these would count twice.
         found.extend(self.search(tenant, &without_spans, ending_now(2, 2)).await?);
@@ -77,8 +91,9 @@ impl SpanSeries {
             for (service, period) in found.iter().filter(|(_, of)| of.level == level - 1) {
                 by_period.entry(*period).or_default().push(service);
             }
-            for (Period { start_ms, .. }, services) in by_period {
-                let end_ms = start_ms + STEPS_MS[level - 1];
+            for (period, services) in by_period {
+                let start_ms = period.start_ms;
+                let end_ms = period.end_ms();
                 let matters = start_ms <= selection.end && selection.start < end_ms;
                 if matters
                     && boundaries.width_at(end_ms) <= STEPS_MS[level].max(boundaries.window_ms)
@@ -123,7 +138,8 @@ impl SpanSeries {
             let age_ms = (self.clock.now_ms() - steps.at(index)).max(0);
             let lifetime =
                 Duration::from_millis(age_ms as u64 / 10).clamp(LIFETIMES[0], LIFETIMES[1]);
-            self.history.first_spans.put((tenant.clone(), service.into()), Some(period), lifetime);
+            let key = (tenant.clone(), service.into());
+            self.history.first_spans.put(key, Some(period), service.len(), lifetime);
             found.push((service, period));
         }
         Ok(found)

@@ -2,7 +2,6 @@
 //! while only some pods of a service send their spans here, or only a sample of them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_model::{Metric, MetricViews, Tenant};
@@ -23,8 +22,8 @@ const MINUTE_MS: TimeMs = 60_000;
 /// once a minute, so they can be a tenth off in the period.
 const CLEARLY_MORE: (f64, f64) = (1.25, 20.0);
 
-/// By tenant and the end of the period: the services that lack calls, with both numbers.
-pub(super) type HiddenCalls = Recent<(Tenant, TimeMs), Arc<[(String, f64, f64)]>>;
+/// By tenant, the end of the period and the matchers on the service.
+pub(super) type HiddenCalls = Recent<(Tenant, TimeMs, String), Option<String>>;
 
 impl SpanSeries {
     pub(super) async fn warning_of_hidden_calls(
@@ -35,37 +34,33 @@ impl SpanSeries {
         selection: &Selection,
     ) -> Result<Option<String>, SourceError> {
         let end = selection.end.min(self.clock.now_ms() - MAX_HOLD_MS) / MINUTE_MS * MINUTE_MS;
-        let key = (selection.tenant.clone(), end);
-        let lacking = if let Some(known) = self.history.hidden_calls.get(&key) {
-            known
-        } else {
-            let period = Selection { start: end - PERIOD_MS, end, ..selection.clone() };
-            let found = Box::pin(self.services_that_lack_calls(views, old, &period)).await?;
-            self.history.hidden_calls.put(key, found.clone(), Duration::from_secs(60));
-            found
-        };
-        let is_selected = |service: &str| on_service.iter().all(|matcher| matcher.matches(service));
-        let mut selected = lacking.iter().filter(|(service, ..)| is_selected(service));
-        let Some((service, old_calls, spans)) = selected.next() else { return Ok(None) };
-        let others = match selected.count() {
-            0 => String::new(),
-            count => format!(", and {count} more services differ too"),
-        };
-        Ok(Some(format!(
-            "the old system's series of {service} are hidden since its cutover, but have {old_calls:.0} calls in ten minutes in which {spans:.0} spans were counted here{others}: send all spans here, or set a later metrics.cutover in the tenant's file"
-        )))
+        let matchers = Vec::from_iter(on_service.iter().map(ToString::to_string)).join(",");
+        let key = (selection.tenant.clone(), end, matchers);
+        if let Some(known) = self.history.hidden_calls.get(&key) {
+            return Ok(known);
+        }
+        let period = Selection { start: end - PERIOD_MS, end, ..selection.clone() };
+        let lacking = Box::pin(self.services_that_lack_calls(views, old, on_service, &period));
+        let warning = warning(&lacking.await?);
+        let bytes = key.2.len() + warning.as_ref().map_or(0, String::len);
+        self.history.hidden_calls.put(key, warning.clone(), bytes, Duration::from_secs(60));
+        Ok(warning)
     }
 
+    /// The selected services that lack calls, each with its old calls and its spans.
     async fn services_that_lack_calls(
         &self,
         views: &MetricViews,
         old: &OldMetrics,
+        on_service: &[&Matcher],
         period: &Selection,
-    ) -> Result<Arc<[(String, f64, f64)]>, SourceError> {
+    ) -> Result<Vec<(String, f64, f64)>, SourceError> {
         let tenant = &period.tenant;
-        let names = old.services.iter().map(OldService::name).collect();
+        let is_selected = |of: &&OldService| on_service.iter().all(|one| one.matches(of.name()));
+        let selected = old.services.iter().filter(is_selected);
+        let names = selected.clone().map(OldService::name).collect();
         let cutovers = self.cutovers(views.cutover, names, period).await?;
-        let hidden = old.services.iter().filter(|of| cutovers[of.name()] <= period.start);
+        let hidden = selected.filter(|of| cutovers[of.name()] <= period.start);
         let services = &Vec::from_iter(hidden);
         let steps = Steps { step: PERIOD_MS, ..Steps::instant(period.end) };
         let mut old_calls = BTreeMap::<String, f64>::new();
@@ -88,4 +83,15 @@ impl SpanSeries {
         let (factor, number) = CLEARLY_MORE;
         Ok(with_spans.filter(|(_, calls, spans)| *calls > factor * spans + number).collect())
     }
+}
+
+fn warning(lacking: &[(String, f64, f64)]) -> Option<String> {
+    let ((service, old_calls, spans), others) = lacking.split_first()?;
+    let others = match others.len() {
+        0 => String::new(),
+        count => format!(", and {count} more services differ too"),
+    };
+    Some(format!(
+        "the old system's series of {service} are hidden since its cutover, but have {old_calls:.0} calls in ten minutes in which {spans:.0} spans were counted here{others}: send all spans here, or set a later metrics.cutover in the tenant's file"
+    ))
 }

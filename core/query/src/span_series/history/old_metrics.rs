@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tributary_model::{
     Family, JOB, Labels, METRIC_NAME, Metric, MetricViews, NESTED, Naming, SpanKind, Tenant,
 };
@@ -17,8 +18,11 @@ use crate::span_series::SpanSeries;
 use crate::span_series::nodes::with_retries;
 use crate::span_series::service_graph::LE;
 
-/// Queries see the old series of a new metric or service after at most this time.
+/// Queries see the old series of a new metric or service after this time.
 const LIFETIME: Duration = Duration::from_secs(5);
+/// A listing of many days is kept longer: for so many times as long as it took, up to the limit.
+const LIFETIME_FACTOR: u32 = 50;
+const MAX_LIFETIME: Duration = Duration::from_secs(60);
 /// The first of these labels that an old series has names its service.
 const SERVICE_LABELS: [&str; 3] = ["service_name", "service", JOB];
 /// The labels that the span's name has had.
@@ -64,8 +68,12 @@ impl SpanSeries {
         if let Some(known) = self.history.old_metrics.get(&key) {
             return Ok(known);
         }
+        let started = Instant::now();
         let found = Arc::new(Box::pin(self.find_old_metrics(views, selection)).await?);
-        self.history.old_metrics.put(key, found.clone(), LIFETIME);
+        let longest = if key.2 - key.1 > 1 { MAX_LIFETIME } else { LIFETIME };
+        let lifetime = (started.elapsed() * LIFETIME_FACTOR).clamp(LIFETIME, longest);
+        let bytes = found.services.iter().map(|of| size_of_val(of) + of.value.len()).sum();
+        self.history.old_metrics.put(key, found.clone(), bytes, lifetime);
         Ok(found)
     }
 

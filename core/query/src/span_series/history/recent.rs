@@ -1,39 +1,60 @@
-//! A small cache whose entries expire.
+//! A cache whose entries expire. When it is full, it evicts those that are used least, so the
+//! one-off queries of one tenant do not displace what the rules of another need all the time.
 
-use std::collections::BTreeMap;
+use std::hash::Hash;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
 use tokio::time::Instant;
 
-/// Beyond this number, the expired entries are dropped, and all of them if that does not suffice.
-const MAX_ENTRIES: usize = 16_384;
+/// The memory of one cache, in bytes.
+const CAPACITY_BYTES: u64 = 8 << 20;
+/// The memory of an entry besides its texts, in bytes.
+const ENTRY_BYTES: usize = 192;
 
-pub(super) struct Recent<K, V>(Mutex<BTreeMap<K, (Instant, V)>>);
+pub(super) struct Recent<K, V>(Mutex<Cache<K, Entry<V>, EntryBytes>>);
 
-impl<K, V> Default for Recent<K, V> {
-    fn default() -> Self {
-        Recent(Mutex::default())
+struct Entry<V> {
+    value: V,
+    expiry: Instant,
+    bytes: usize,
+}
+
+#[derive(Clone)]
+struct EntryBytes;
+
+impl<K, V> Weighter<K, Entry<V>> for EntryBytes {
+    fn weight(&self, _: &K, entry: &Entry<V>) -> u64 {
+        (ENTRY_BYTES + entry.bytes) as u64
     }
 }
 
-impl<K: Ord, V: Clone> Recent<K, V> {
+impl<K: Eq + Hash, V> Default for Recent<K, V> {
+    fn default() -> Self {
+        Recent(Mutex::new(Cache::with_weighter(CAPACITY_BYTES, EntryBytes)))
+    }
+}
+
+impl<K: Eq + Hash, V: Clone> Recent<K, V> {
     pub(super) fn get(&self, key: &K) -> Option<V> {
-        let entries = self.0.lock();
-        let (expiry, value) = entries.get(key)?;
-        (Instant::now() < *expiry).then(|| value.clone())
+        self.get_if_fresh_or(key, |_| false)
     }
 
-    pub(super) fn put(&self, key: K, value: V, lifetime: Duration) {
-        let now = Instant::now();
-        let mut entries = self.0.lock();
-        // Large values with keys that are never used again must not wait for the limit.
-        if entries.len().is_power_of_two() && !entries.contains_key(&key) {
-            entries.retain(|_, (expiry, _)| now < *expiry);
-        }
-        if entries.len() >= MAX_ENTRIES {
-            entries.clear();
-        }
-        entries.insert(key, (now + lifetime, value));
+    /// Also returns an expired value, if `still_holds` accepts it.
+    pub(super) fn get_if_fresh_or(
+        &self,
+        key: &K,
+        still_holds: impl FnOnce(&V) -> bool,
+    ) -> Option<V> {
+        let entries = self.0.lock();
+        let Entry { value, expiry, .. } = entries.get(key)?;
+        (Instant::now() < *expiry || still_holds(value)).then(|| value.clone())
+    }
+
+    /// `bytes` is the size of the texts in the key and the value.
+    pub(super) fn put(&self, key: K, value: V, bytes: usize, lifetime: Duration) {
+        self.0.lock().insert(key, Entry { value, expiry: Instant::now() + lifetime, bytes });
     }
 }

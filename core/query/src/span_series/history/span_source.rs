@@ -1,4 +1,4 @@
-//! The old series in Tributary's own pages: the overview, the heatmap and the error budgets.
+//! The old series in the web UI: the overview, the heatmap and the error budgets.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::span_series::SpanSeries;
 use crate::span_series::service_graph::LE;
 use crate::span_series::sums::exact_name;
 
-/// Old series have no aggregates. A page does without them if one read takes longer.
+/// Old series have no aggregates. The web UI does without them if one read takes longer.
 const PATIENCE: Duration = Duration::from_secs(10);
 const INCLUDED: &str = "the time before the cutover comes from the old system's series: they count server and consumer spans as requests, their durations are estimates, and they have no dependencies or instances";
 const LEFT_OUT: &str = "the time before the cutover is missing, because the old system's series are too large for this period";
