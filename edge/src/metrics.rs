@@ -68,6 +68,12 @@ metrics! {
             pub spans_overflowed_limit = "limit",
             pub spans_overflowed_memory = "memory",
         };
+        /// Spans of a [model call](../guides/language-models.md#each-call-counts-once) that another
+        /// library's span has described too. They count in the span metrics, but not as model calls.
+        Counter "tributary_edge_model_spans_duplicate_total" => pub model_spans_duplicate;
+        /// Memory used to remember the model calls of the last two minutes. At 16 MiB, the tenant
+        /// with the most calls loses its oldest ones.
+        Gauge "tributary_edge_model_calls_bytes" => pub model_calls_bytes;
         /// Memory used for the hashes of earlier requests. The limit is a
         /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_edge_dedup_bytes" => pub dedup_bytes;

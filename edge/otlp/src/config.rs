@@ -30,6 +30,9 @@ pub struct Config {
     pub instances: bool,
     /// Whether the calls between services and their dependencies are counted.
     pub dependencies: bool,
+    /// Whether calls to language models are counted, with their tokens.
+    pub model_calls: bool,
+    /// One with the name of a kind of tokens takes the place of those.
     pub sums: Vec<AttributeSum>,
     /// Labels that the edge adds to all of its groups, such as its region.
     pub external: Labels,
@@ -70,7 +73,8 @@ impl Default for Config {
             sampling: Sampling::default(),
             instances: true,
             dependencies: true,
-            sums: AttributeSum::tokens().into(),
+            model_calls: true,
+            sums: Vec::new(),
             external: Labels::default(),
             max_span_age: Duration::from_secs(30 * 24 * 3600),
             max_span_ahead: Duration::from_secs(600),

@@ -44,5 +44,7 @@ pub use items::{count_items, without_broken_items};
 pub use json::{Converted, JsonError, convert_json, escaped_code_unit};
 pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
 pub use service_names::{OriginalName, ServiceNames};
-pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
+pub use walker::{
+    ClaimedCalls, MAX_ATTRIBUTE_KEYS, ReceivedSpans, RecentCalls, WalkError, Walked, Walker,
+};
 pub use window_deltas::{Totals, WindowDeltas};

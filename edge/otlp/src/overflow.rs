@@ -6,7 +6,7 @@
 //! finds its level full gives up the label that put it there. So addresses that come and go can use
 //! up only the capacity for addresses.
 
-use tributary_model::{Family, Group, NESTED, OVERFLOW, PEER, PEER_KIND};
+use tributary_model::{Family, Group, ModelLabel, NESTED, OVERFLOW, PEER, PEER_KIND};
 
 /// A group counts once for each so many bytes of its labels.
 const WEIGHT_BYTES: usize = 512;
@@ -18,7 +18,7 @@ pub(crate) enum OverflowLevel {
     Address,
     /// Any other peer, such as a database or a queue.
     NamedPeer,
-    /// An environment or a namespace.
+    /// An environment, a namespace or a model.
     Environment,
     Service,
     /// Only labels whose values clients do not choose freely, such as the kind and the status.
@@ -68,9 +68,12 @@ impl OverflowLevel {
 /// The most specific overflow group that can stand for a group.
 pub(crate) fn overflow_group(mut group: Group) -> Group {
     let has_peer = group.family == Family::Dependencies;
+    let family = group.family.clone();
     group.span_name.clear();
     group.dimensions.retain(|name| {
-        Family::Services.keeps_dimension(name) || (has_peer && (name == PEER || name == PEER_KIND))
+        Family::Services.keeps_dimension(name)
+            || (has_peer && (name == PEER || name == PEER_KIND))
+            || is_of_model(&family, name)
     });
     // A dimension with this name could have any value, and no level would limit it.
     if group.dimensions.get(NESTED).is_some_and(|value| value != "true") {
@@ -78,6 +81,13 @@ pub(crate) fn overflow_group(mut group: Group) -> Group {
     }
     group.dimensions.set(OVERFLOW, "true");
     group
+}
+
+/// Whether a dimension is needed for the cost or the error rate of a model. Only a full level of
+/// overflow groups takes it away.
+pub(crate) fn is_of_model(family: &Family, dimension: &str) -> bool {
+    matches!(family, Family::Sum(_) | Family::Model(_))
+        && (ModelLabel::OF_PRICES.contains(&dimension) || dimension == ModelLabel::STATUS)
 }
 
 /// As how many groups an encoded group counts, so that the limits also bound the memory.

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_access::Volume;
 use tributary_model::{Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
-use tributary_otlp::{Config, RequestDeltas};
+use tributary_otlp::{ClaimedCalls, Config, RequestDeltas};
 use tributary_proto::{EdgeId, ProducerId};
 use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
 use tributary_runtime::{Budget, Clock, Metric, Permit, off_runtime_if_large};
@@ -87,13 +87,17 @@ pub(crate) struct PendingRequest {
     pub(crate) exemplars: Vec<Exemplar>,
     pub(crate) counts: RequestCounts,
     pub(crate) uptime: Uptime,
+    /// It comes before `registered`, so that its claims are undone before a retry can begin.
+    pub(crate) model_calls: Option<ClaimedCalls>,
     pub(crate) registered: RegistrationGuard,
     pub(crate) offset: Option<SourceOffset>,
 }
 
 impl PendingRequest {
     fn bytes(&self) -> usize {
-        self.deltas.bytes() + self.exemplars.capacity() * size_of::<Exemplar>()
+        self.deltas.bytes()
+            + self.exemplars.capacity() * size_of::<Exemplar>()
+            + self.model_calls.as_ref().map_or(0, ClaimedCalls::bytes)
     }
 }
 
@@ -137,6 +141,7 @@ impl EdgeHandle {
     /// All metrics of the edge, including those that are only measured now.
     pub fn collect(&self) -> Vec<Metric> {
         self.metrics.queue_bytes.set(self.queue_bytes.used() as u64);
+        self.metrics.model_calls_bytes.set(self.tenants.model_calls.bytes() as u64);
         self.metrics.observe_time(self.clock.now_ms());
         self.metrics.collect()
     }

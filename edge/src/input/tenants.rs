@@ -16,7 +16,7 @@ use tributary_access::{
     Volume,
 };
 use tributary_model::{HaLabels, Layout, OtlpMetrics, Tenant};
-use tributary_otlp::{Config, GroupLimits, GroupTable, ServiceNames, TenantLimits};
+use tributary_otlp::{Config, GroupLimits, GroupTable, RecentCalls, ServiceNames, TenantLimits};
 use tributary_receivers::MemoryLimits;
 
 use crate::dedup::{Dedup, RunningTime};
@@ -35,6 +35,7 @@ pub(crate) struct Tenants {
     /// The same for those of them that have the label `job`.
     walkers_with_job: Arc<WalkerPool>,
     pub(crate) groups: Arc<GroupTable>,
+    pub(crate) model_calls: Arc<RecentCalls>,
     seed: u64,
     known: RwLock<Known>,
     journal_limit_bytes: u64,
@@ -90,6 +91,7 @@ impl Tenants {
             usual_walkers: walkers(options.config.clone()),
             walkers_with_job: walkers(options.config.clone().with_job()),
             groups,
+            model_calls: Arc::default(),
             seed,
             known: RwLock::default(),
             journal_limit_bytes: options.journal_limit_bytes,
@@ -254,9 +256,6 @@ fn service_names(registry: &TenantRegistry, tenant: &Tenant) -> BTreeMap<String,
 fn with_rules(usual: &Config, own: &MetricRules) -> Config {
     let window_ms = usual.layout.window_ms();
     let layout = own.bounds_ns.clone().and_then(|bounds| Layout::new(window_ms, bounds));
-    let built_in = usual.sums.iter().filter(|sum| {
-        own.llm_tokens != Some(false) && own.sums.iter().all(|own| own.name != sum.name)
-    });
     Config {
         layout: layout.unwrap_or_else(|| usual.layout.clone()),
         dimensions: own.dimensions.as_ref().unwrap_or(&usual.dimensions).clone(),
@@ -264,7 +263,8 @@ fn with_rules(usual: &Config, own: &MetricRules) -> Config {
         sampling: own.sampling.clone(),
         instances: own.instances.unwrap_or(usual.instances),
         dependencies: own.dependencies.unwrap_or(usual.dependencies),
-        sums: built_in.chain(&own.sums).cloned().collect(),
+        model_calls: own.llm_tokens.unwrap_or(usual.model_calls),
+        sums: [&usual.sums[..], &own.sums].concat(),
         ..usual.clone()
     }
 }

@@ -6,7 +6,7 @@ use futures::future::ready;
 use tributary_access::Volume;
 use tributary_model::{Signal, Tenant};
 use tributary_otlp::pod::{FindPod, PodKey, PodLookup};
-use tributary_otlp::{OriginalName, WalkError, Walked};
+use tributary_otlp::{ClaimedCalls, OriginalName, ReceivedSpans, WalkError, Walked};
 use tributary_receivers::{ExportRequest, IngestError, Prepared};
 use tributary_wal::injected_bugs::{self, InjectedBug};
 
@@ -52,7 +52,7 @@ impl EdgeHandle {
             Err(retry) => return Ok(retry),
         };
         let arrival_ns = self.clock.now_ns();
-        let walked =
+        let (walked, model_calls) =
             match self.check_limits().and_then(|()| self.walk(&sender, request, arrival_ns)) {
                 Ok(walked) => walked,
                 Err(error) => {
@@ -81,6 +81,7 @@ impl EdgeHandle {
             exemplars: walked.exemplars,
             uptime,
             registered: guard,
+            model_calls: Some(model_calls),
             offset: request.offset,
         };
         let record = self.reserve_request(&sender, fingerprint, arrival_ns, pending, 0)?;
@@ -110,7 +111,7 @@ impl EdgeHandle {
             Registration::InFlight(_) if injected_bugs::is(InjectedBug::WaiterAckedEarly) => {
                 let sender = self.tenants.get(&request.tenant);
                 let walked = self.walk(&sender, request, self.clock.now_ns());
-                ready(walked.map(|walked| TraceResponse::of(&walked))).boxed()
+                ready(walked.map(|(walked, _)| TraceResponse::of(&walked))).boxed()
             }
             Registration::InFlight(first) => {
                 first.map(|outcome| outcome.unwrap_or(Err(IngestError::Stopping))).boxed()
@@ -132,13 +133,14 @@ impl EdgeHandle {
         sender: &EdgeTenant,
         request: &ExportRequest,
         arrival_ns: u64,
-    ) -> Result<Walked, IngestError> {
+    ) -> Result<(Walked, ClaimedCalls), IngestError> {
         let find_pod = |key: PodKey<'_>| self.pods.as_ref()?.find(key, request.sender);
         let pods = self.pods.is_some().then_some::<FindPod<'_>>(&find_pod);
-        let walked = sender.walkers.with_walker(|walker| {
-            walker.walk_with_pods(&request.body, &request.tenant, arrival_ns, pods)
-        });
-        walked.map_err(|error| match error {
+        let tenant = &request.tenant;
+        let spans = ReceivedSpans { bytes: &request.body, tenant, arrival_ns, pods };
+        let mut claimed = ClaimedCalls::new(self.tenants.model_calls.clone(), tenant.clone());
+        let walked = sender.walkers.with_walker(|walker| walker.walk_request(spans, &mut claimed));
+        walked.map(|walked| (walked, claimed)).map_err(|error| match error {
             WalkError::BadSpans(_) => IngestError::BadData(error.to_string()),
             WalkError::TooMany { .. } => IngestError::TooLarge(error.to_string()),
         })

@@ -50,6 +50,7 @@ impl EdgeHandle {
                 counts: Default::default(),
                 uptime,
                 registered: guard,
+                model_calls: None,
                 offset: request.offset,
             };
             let held_bytes = samples.bytes();

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, Sleep};
+use tributary_otlp::ClaimedCalls;
 use tributary_otlp::GroupTable;
 use tributary_proto::ProducerId;
 use tributary_runtime::{Clock, Shutdown, off_runtime_if_large};
@@ -384,6 +385,7 @@ impl Sequencer {
                         exemplars,
                         counts,
                         uptime,
+                        model_calls,
                         registered,
                         offset,
                     } = *waiting;
@@ -404,6 +406,8 @@ impl Sequencer {
                     if !deltas.cells.is_empty() {
                         self.metrics.sampled_requests.add(&tenant, registered.fingerprint());
                     }
+                    let duplicates = model_calls.map_or(0, ClaimedCalls::confirm);
+                    self.metrics.model_spans_duplicate.add(duplicates);
                     registered.complete(uptime, counts.answer);
                 }
                 CommandPayload::Samples(content, delivery) => {
@@ -530,6 +534,7 @@ impl Sequencer {
 fn refuse(error: &IngestError, commands: Vec<Command>) {
     for command in commands {
         if let CommandPayload::Request(waiting) = command.payload {
+            drop(waiting.model_calls);
             waiting.registered.refuse(error.clone());
         }
         let _ = command.answer.send(Err(error.clone()));

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use tributary_model::{
     AttributeSum, Cutover, HaLabels, Limit, LimitExceeded, METRIC_NAME, MetricNames,
-    NativeHistogram, OtlpMetrics, SampleExemplar, Sampling, SpanProcessing, TailSampling, Tenant,
+    NativeHistogram, OtlpMetrics, PriceList, SampleExemplar, Sampling, SpanProcessing,
+    TailSampling, Tenant,
 };
 
 use crate::cardinality::TemplateMode;
@@ -28,8 +29,9 @@ pub struct TenantSpec {
 impl TenantSpec {
     /// Whether any of its settings is unknown to release 0.1.0.
     pub fn needs_level_2(&self) -> bool {
-        let MetricRules { names, job, cutover, spans, .. } = &self.metrics;
-        let has_views = names.is_some() || job.is_some() || cutover.is_some();
+        let MetricRules { names, job, cutover, prices, spans, .. } = &self.metrics;
+        let has_views =
+            names.is_some() || job.is_some() || cutover.is_some() || !prices.0.is_empty();
         has_views || spans.needs_level_2() || self.limits.rules.or(self.limits.rule_bytes).is_some()
     }
 }
@@ -158,15 +160,16 @@ pub struct MetricRules {
     pub spans: SpanProcessing,
     pub templates: TemplateMode,
     pub sampling: Sampling,
-    /// Whether spans are also counted by instance and by dependency, and whether tokens are
+    /// Whether spans are also counted by instance and by dependency, and whether model calls are
     /// counted. All are unless this says otherwise.
     pub instances: Option<bool>,
     pub dependencies: Option<bool>,
     pub llm_tokens: Option<bool>,
     /// The tenant's own sums. They replace built-in ones of the same name.
     pub sums: Vec<AttributeSum>,
-    /// These three make the tenant's [views](crate::TenantRegistry::metric_views).
+    /// These four make the tenant's [views](crate::TenantRegistry::metric_views).
     pub names: Option<MetricNames>,
     pub job: Option<bool>,
     pub cutover: Option<Cutover>,
+    pub prices: PriceList,
 }

@@ -142,6 +142,7 @@ impl TenantRegistry {
             names: own.and_then(|own| own.names.clone()).unwrap_or_default(),
             has_job: own.and_then(|own| own.job).unwrap_or(is_on),
             cutover: own.and_then(|own| own.cutover).unwrap_or(usual_cutover),
+            prices: own.map(|own| own.prices.clone()).unwrap_or_default(),
         }
     }
 

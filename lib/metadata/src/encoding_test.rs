@@ -11,8 +11,8 @@ use tributary_access::{
 };
 use tributary_link::pki::{PeerName, TrustedCas};
 use tributary_model::{
-    AttributeSum, Cutover, Duration, Feed, FeedKind, MetricNames, Rename, Replacement, Sampling,
-    SpanFilter, SpanProcessing, Tenant,
+    AttributeSum, Cutover, Date, Duration, Feed, FeedKind, MetricNames, ModelPrice, PriceList,
+    Rename, Replacement, Sampling, SpanFilter, SpanProcessing, Tenant,
 };
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
@@ -381,6 +381,15 @@ fn migration_commands() -> [MetadataCommand; 2] {
     let mut spec = TenantSpec { has_collector_defaults: true, ..TenantSpec::default() };
     spec.limits = Limits { rules: Some(1), rule_bytes: Some(2), ..Limits::default() };
     spec.metrics.job = Some(false);
+    let price = ModelPrice {
+        model: "m".into(),
+        from: Some(Date(86_400_000)),
+        input: 1.0,
+        cache_read: Some(0.5),
+        cache_write: Some(1.5),
+        output: Some(2.0),
+    };
+    spec.metrics.prices = PriceList([price].into());
     spec.metrics.cutover = Some(Cutover::At(1500));
     spec.metrics.names = Some(MetricNames {
         namespaces: vec!["n".into()],

@@ -70,7 +70,9 @@ pub use spans::grid::GRID_NS;
 pub use spans::group::{Group, GroupId, SpanKind, StatusCode};
 pub use spans::layout::{Layout, LayoutId};
 pub use spans::limited_label::{LimitedLabel, OVERFLOW};
+pub use spans::model_calls::{CostMetric, ModelLabel, ModelTime, TokenKind};
 pub use spans::naming::{JOB, Naming, SERVICE_NAMESPACE};
+pub use spans::prices::{Date, ModelPrice, PriceList, Prices};
 pub use spans::sampling::{InvalidWeight, Sampling, Weight};
 pub use spans::span_processing::{
     DEFAULT_DIMENSIONS, MAX_DIMENSIONS, Rename, Replacement, SpanFilter, SpanProcessing,

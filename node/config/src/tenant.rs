@@ -7,9 +7,9 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_access::{Limits, MetricRules, TemplateMode, TenantSpec};
 use tributary_model::{
-    AttributeSum, Cutover, Duration, Family, HaLabels, METRIC_NAME, MetricNames, OtlpMetrics,
-    Rename, Replacement, Sampling, SpanFilter, SpanKind, SpanProcessing, TailSampling, Tenant,
-    Weight,
+    AttributeSum, CostMetric, Cutover, Duration, Family, HaLabels, METRIC_NAME, Metric,
+    MetricNames, ModelPrice, Naming, OtlpMetrics, PriceList, Rename, Replacement, Sampling,
+    SpanFilter, SpanKind, SpanProcessing, TailSampling, Tenant, Weight,
 };
 
 use crate::checks::{Checks, InvalidValue};
@@ -27,6 +27,8 @@ const MAX_SUMS: usize = 16;
 const MAX_SUM_ATTRIBUTES: usize = 32;
 /// The most namespaces of a tenant, and the most views that it lists.
 const MAX_VIEWS: usize = 8;
+/// The longest name of a model in the price list, in bytes.
+const MAX_MODEL_BYTES: usize = 200;
 /// The most services with a sampling rate of their own.
 const MAX_SAMPLED_SERVICES: usize = 1000;
 
@@ -87,6 +89,8 @@ struct Metrics {
     llm_tokens: Option<bool>,
     #[serde(skip_serializing_if = "is_default")]
     sums: Vec<AttributeSum>,
+    #[serde(skip_serializing_if = "is_default")]
+    prices: Vec<ModelPrice>,
 }
 
 /// Takes the place of `edge.histogram`.
@@ -120,6 +124,7 @@ impl TenantFile {
             names,
             job,
             cutover,
+            prices,
         } = spec.metrics;
         let dimensions = dimensions.map(|names| dimension::join(names, &spans));
         let SpanProcessing {
@@ -152,12 +157,17 @@ impl TenantFile {
                 dependencies,
                 llm_tokens,
                 sums,
+                prices: prices.0.to_vec(),
             },
         }
     }
 
     pub fn name(&self) -> Tenant {
         Tenant::new(&self.name).expect("checked: a name")
+    }
+
+    pub fn prices_mut(&mut self) -> &mut Vec<ModelPrice> {
+        &mut self.metrics.prices
     }
 
     /// `current_revision` stands in for a revision that the file leaves out.
@@ -179,6 +189,7 @@ impl TenantFile {
             dependencies,
             llm_tokens,
             sums,
+            prices,
         } = self.metrics;
         let bounds_ns = histogram.map(|Buckets { bounds }| Histogram { bounds }.bounds_ns());
         let mut spans = SpanProcessing {
@@ -211,6 +222,7 @@ impl TenantFile {
                 names,
                 job,
                 cutover,
+                prices: PriceList(prices.into()),
             },
         }
     }
@@ -283,6 +295,7 @@ impl Metrics {
         check_filters(&self.drop, checks);
         checks.section("sampling", |checks| check_sampling(&self.sampling, checks));
         check_sums(&self.sums, checks);
+        check_prices(&self.prices, checks);
         let attributes: BTreeSet<_> =
             self.drop.iter().flat_map(|filter| filter.attributes.keys()).collect();
         if attributes.len() > MAX_FILTER_ATTRIBUTES {
@@ -358,7 +371,7 @@ fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
     checks.count("sums", sums.len(), 0..=MAX_SUMS);
     for (at, sum) in sums.iter().enumerate() {
         checks.section(&format!("sums[{at}]"), |checks| {
-            if Family::sum(&sum.name).is_none()
+            if !Family::sum(&sum.name).is_some_and(|family| has_own_name(&family))
                 || sums[..at].iter().any(|other| other.name == sum.name)
             {
                 let wanted = format!(
@@ -392,6 +405,45 @@ fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
     if attributes.len() > MAX_SUM_ATTRIBUTES {
         let found = format!("a list with {} different attributes", attributes.len());
         checks.invalid("sums", found, format!("at most {MAX_SUM_ATTRIBUTES}"));
+    }
+}
+
+/// Whether no built-in metric would hide this sum.
+fn has_own_name(sum: &Family) -> bool {
+    let naming = Naming::default();
+    let named = naming.parse(&naming.metric(sum, Metric::Total));
+    named.is_some_and(|(family, _)| family == *sum)
+        && CostMetric::ALL.iter().all(|cost| cost.family() != *sum)
+}
+
+fn check_prices(prices: &[ModelPrice], checks: &mut Checks) {
+    checks.count("prices", prices.len(), 0..=PriceList::MAX_ENTRIES);
+    let mut seen = BTreeSet::new();
+    for (at, price) in prices.iter().enumerate().take(PriceList::MAX_ENTRIES) {
+        checks.section(&format!("prices[{at}]"), |checks| {
+            let ModelPrice { model, from, input, cache_read, cache_write, output } = price;
+            if !(1..=MAX_MODEL_BYTES).contains(&model.len()) {
+                let wanted = format!("a model's name of 1 to {MAX_MODEL_BYTES} bytes");
+                checks.invalid("model", quoted(model), wanted);
+            } else if !seen.insert((model, from)) {
+                checks.invalid("model", quoted(model), "only one entry for a model and a date");
+            }
+            for (field, dollars) in [
+                ("input", Some(*input)),
+                ("cache_read", *cache_read),
+                ("cache_write", *cache_write),
+                ("output", *output),
+            ] {
+                if let Some(dollars) = dollars.filter(|dollars| !(0.0..=1e6).contains(dollars)) {
+                    checks.invalid(field, dollars, "the dollars for a million tokens, such as 2.5");
+                }
+            }
+        });
+    }
+    let dates = BTreeSet::from_iter(prices.iter().filter_map(|price| price.from));
+    if dates.len() > PriceList::MAX_DATES {
+        let found = format!("a list with {} different dates", dates.len());
+        checks.invalid("prices", found, format!("at most {}", PriceList::MAX_DATES));
     }
 }
 

@@ -15,6 +15,7 @@ mod keys;
 mod login;
 mod migrate;
 mod plan;
+mod prices;
 mod progress;
 mod rule_checks;
 mod rule_files;
@@ -63,6 +64,9 @@ pub enum Command {
     /// Lists, pins, corrects and rejects the templates that replace span names with ids in them
     #[command(subcommand)]
     Template(templates::TemplateCommand),
+    /// Lists and imports the prices of language models
+    #[command(subcommand)]
+    Price(prices::PriceCommand),
     /// Creates, lists and revokes API keys
     #[command(subcommand)]
     Key(keys::KeyCommand),
@@ -113,6 +117,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
             Command::Tenant(command) => tenants::run(command).await,
             Command::Cardinality(args) => cardinality::run(args).await,
             Command::Template(command) => templates::run(command).await,
+            Command::Price(command) => prices::run(command).await,
             Command::Key(command) => keys::run(command).await,
             Command::Rule(command) => rules::run(command).await,
             Command::Slo(command) => slos::run(command).await,

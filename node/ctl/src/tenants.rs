@@ -8,7 +8,7 @@ use serde_json::json;
 use tributary_admin_proto::{
     ApplyTenantRequest, DeleteTenantRequest, GetTenantRequest, ListTenantsRequest, TenantStatus,
 };
-use tributary_config::{Config, TenantFile};
+use tributary_config::{Config, Retention, TenantFile};
 use tributary_metadata::Settings;
 use tributary_proto::node::TenantUse;
 
@@ -89,13 +89,11 @@ pub(crate) async fn run(command: TenantCommand) -> Result<()> {
 
 /// Checks all files before it applies the first one.
 async fn apply(files: &[PathBuf], force: bool, admin: &AdminArgs) -> Result<()> {
-    let usual = Config::from_settings(&Settings::from_names(&admin.status().await?.settings))
-        .store
-        .retention;
+    let usual = usual_retention(admin).await?;
     let mut checked = Vec::new();
     for file in files {
         let yaml = read(file).with_context(|| format!("cannot read {}", file.display()))?;
-        TenantFile::parse(file, &yaml, &usual)?;
+        warn_of_removed_prices(TenantFile::parse(file, &yaml, &usual)?, admin).await;
         checked.push(yaml);
     }
     let mut applied = Vec::new();
@@ -121,7 +119,25 @@ async fn apply(files: &[PathBuf], force: bool, admin: &AdminArgs) -> Result<()> 
     Ok(())
 }
 
-fn read(file: &Path) -> std::io::Result<String> {
+/// Imported prices are easily missing in a file that was written by hand.
+async fn warn_of_removed_prices(mut new: TenantFile, admin: &AdminArgs) {
+    let name = new.name();
+    let request = GetTenantRequest { name: name.to_string() };
+    let old = admin.call(async |core| core.get_tenant(request).await).await;
+    let old = old.and_then(|old| file_to_json(&old.yaml)).unwrap_or_default();
+    let count = old["metrics"]["prices"].as_array().map_or(0, Vec::len);
+    if count > 0 && new.prices_mut().is_empty() {
+        eprintln!("This file has no metrics.prices, so it removes all {count} prices of {name}.");
+    }
+}
+
+/// The retention of tenants that have none of their own.
+pub(crate) async fn usual_retention(admin: &AdminArgs) -> Result<Retention> {
+    let settings = Settings::from_names(&admin.status().await?.settings);
+    Ok(Config::from_settings(&settings).store.retention)
+}
+
+pub(crate) fn read(file: &Path) -> std::io::Result<String> {
     if file == "-" {
         std::io::read_to_string(std::io::stdin())
     } else {

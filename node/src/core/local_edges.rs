@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use tracing::warn;
 use tributary_disk::Files;
 use tributary_edge::{Edge, EdgeHandle};
-use tributary_model::Labels;
+use tributary_model::{Labels, Tenant};
 use tributary_proto::Shards;
 use tributary_receivers::serving::Listeners;
 
@@ -39,6 +39,9 @@ impl CoreProcess {
                 self.start_demo_edge(&name, region, seed).await?;
                 unused.retain(|other| *other != name);
             }
+            if let Err(error) = self.set_demo_prices().await {
+                warn!("the models of the demo have no prices: {error:#}");
+            }
         }
         for name in unused {
             self.drain_edge(&name).await;
@@ -54,6 +57,17 @@ impl CoreProcess {
     ) -> Result<EdgeHandle> {
         let started = self.process.start_edge(name, dir, labels, self.shards()).await;
         started.with_context(|| format!("cannot open the edge in {dir}"))
+    }
+
+    /// Gives the default tenant the prices of the demo's models, unless a user has configured it.
+    async fn set_demo_prices(&self) -> Result<()> {
+        let tenants = &self.core.handle().control.tenants;
+        let (tenant, mut spec) = tenants.get(Tenant::default().as_str())?;
+        if spec.revision == 0 {
+            spec.metrics.prices = demo::prices();
+            tenants.apply(tenant, |_| spec, false).await?;
+        }
+        Ok(())
     }
 
     /// Starts an edge with the generated traffic of one region.

@@ -71,6 +71,8 @@ const BROKEN_ERROR_RATIO: f64 = 0.2;
 const SAMPLED: &str = "catalog";
 const ONE_IN_TWO: &str = "ot=th:8";
 const PODS: u32 = 2;
+/// Longer responses of a model are truncated.
+const MAX_OUTPUT_TOKENS: i64 = 1024;
 /// The time that a call between two services spends in the network.
 const NETWORK_NS: u64 = 300_000;
 /// The name of a background job. Its span has no parent, and is not a server span.
@@ -166,7 +168,7 @@ impl Shop {
             failed = failed || outcome.1;
         }
         let (kind, attributes) = match operation.name.split_once(' ') {
-            Some(("chat", model)) => (CLIENT, self.call_to_model(model, duration_ns)),
+            Some(("chat", model)) => (CLIENT, self.call_to_model(model, duration_ns, failed)),
             Some(("SELECT", _)) => (
                 CLIENT,
                 [("db.system.name", "postgresql"), ("db.namespace", "shop")].map(text).into(),
@@ -187,25 +189,35 @@ impl Shop {
         (duration_ns, failed)
     }
 
-    /// The attributes of a call to a language model, which writes 100 tokens per second.
-    fn call_to_model(&mut self, model: &str, duration_ns: u64) -> Vec<KeyValue> {
-        let input = self.random.gen_range(1200..4000);
-        let output = (duration_ns / 10_000_000) as i64;
-        let tokens = [
-            ("input", input),
-            ("cache_read.input", 1024),
-            ("output", output),
-            ("reasoning.output", output / 4),
-        ];
-        let tokens = tokens.map(|(kind, count)| {
-            attribute(&format!("gen_ai.usage.{kind}_tokens"), Value::IntValue(count))
-        });
+    /// The attributes of a call to a language model, which writes about 100 tokens per second. Its
+    /// failures are rate limits.
+    fn call_to_model(&mut self, model: &str, duration_ns: u64, failed: bool) -> Vec<KeyValue> {
         let texts = [
             ("gen_ai.operation.name", "chat"),
             ("gen_ai.provider.name", "demo"),
             ("gen_ai.request.model", model),
         ];
-        texts.map(text).into_iter().chain(tokens).collect()
+        let mut attributes = Vec::from(texts.map(text));
+        if failed {
+            attributes.push(text(("error.type", "RateLimitError")));
+            return attributes;
+        }
+        let wanted_output = duration_ns as f64 / 1e9 * self.random.gen_range(70.0..130.0);
+        let output = (wanted_output as i64).min(MAX_OUTPUT_TOKENS);
+        let tokens = [
+            ("input", self.random.gen_range(1200..4000)),
+            ("cache_read.input", 1024),
+            ("output", output),
+            ("reasoning.output", output / 4),
+        ];
+        attributes.extend(tokens.map(|(kind, count)| {
+            attribute(&format!("gen_ai.usage.{kind}_tokens"), Value::IntValue(count))
+        }));
+        let finish_reason = if output == MAX_OUTPUT_TOKENS { "length" } else { "stop" };
+        let first_token = Value::DoubleValue(duration_ns as f64 / 1e9 / 5.0);
+        attributes.push(text(("gen_ai.response.finish_reasons", finish_reason)));
+        attributes.push(attribute("gen_ai.response.time_to_first_chunk", first_token));
+        attributes
     }
 
     /// A random duration with a log-normal distribution around the median. Some calls are much

@@ -38,7 +38,7 @@ pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 10] = [
         ],
     ),
     ("requests", &["tributary_edge_buffered_bytes", "tributary_edge_queue_bytes"]),
-    ("dedup", &["tributary_edge_dedup_bytes"]),
+    ("dedup", &["tributary_edge_dedup_bytes", "tributary_edge_model_calls_bytes"]),
     ("tail_sampling", &["tributary_tail_sampling_memory_bytes"]),
     ("head", &["tributary_store_head_bytes"]),
     (

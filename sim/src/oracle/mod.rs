@@ -26,7 +26,7 @@ use request::{Expected, Outcome, Request};
 pub(crate) use request::{Fate, Moment};
 pub(crate) use span::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
 pub(crate) use tally::{
-    CROWDED, OF_CALL, OF_INSTANCE, OF_TOKENS, Tally, call_name, in_regions, tally_of,
+    CROWDED, OF_CALL, OF_INSTANCE, OF_MODEL, OF_TOKENS, Tally, call_name, in_regions, tally_of,
 };
 
 use crate::clock::now_ms;

@@ -1,6 +1,6 @@
 //! A span as its client knows it, and the groups in which it must be counted.
 
-use tributary_model::{Family, Group, Labels, SpanKind, StatusCode, Tenant};
+use tributary_model::{Family, Group, Labels, ModelTime, SpanKind, StatusCode, Tenant};
 
 #[derive(Clone, Debug)]
 pub(crate) struct SentSpan {
@@ -41,14 +41,14 @@ impl SentSpan {
     /// Returns the span's own group, and then its groups in other families, each with the duration
     /// that the span contributes.
     pub(super) fn groups(&self, region: &str) -> Vec<(Group, u64)> {
-        let of_model = Labels::from_pairs(self.tokens.map(|_| ("gen_ai.request.model", MODEL)));
+        let dimensions = Labels::from_pairs(self.tokens.map(|_| ("gen_ai.request.model", MODEL)));
         let own = Group {
             family: Family::Spans,
             service: self.service.clone(),
             span_name: self.name.clone(),
             kind: SpanKind::from_number(self.kind).unwrap_or_default(),
             status: self.status.and_then(StatusCode::from_number).unwrap_or_default(),
-            dimensions: of_model,
+            dimensions,
             external: Labels::from_pairs([("region", region)]),
         };
         let duration_ns = self.end_ns.saturating_sub(self.start_ns);
@@ -63,18 +63,15 @@ impl SentSpan {
                 duration_ns,
             )
         });
-        // The oracle takes each token for a second.
-        let of_tokens = self.tokens.map(|tokens| {
-            let family = Family::Sum("input_tokens".into());
-            (
-                Group {
-                    family,
-                    kind: SpanKind::default(),
-                    status: StatusCode::default(),
-                    ..unnamed
-                },
-                tokens * 1_000_000_000,
-            )
+        let of_model = self.tokens.into_iter().flat_map(|tokens| {
+            let kind = SpanKind::default();
+            let group =
+                |family| Group { family, kind, status: StatusCode::default(), ..unnamed.clone() };
+            [
+                (group(Family::Model(ModelTime::Call)), duration_ns),
+                // The oracle takes each token for a second.
+                (group(Family::Sum("input_tokens".into())), tokens * 1_000_000_000),
+            ]
         });
         let of_call = matches!(own.kind, SpanKind::Client | SpanKind::Producer).then(|| {
             let mut group = Group { family: Family::Dependencies, ..own.clone() };
@@ -87,7 +84,7 @@ impl SentSpan {
             group.dimensions.set("peer_kind", kind);
             (group, duration_ns)
         });
-        [(own, duration_ns)].into_iter().chain(of_pod).chain(of_tokens).chain(of_call).collect()
+        [(own, duration_ns)].into_iter().chain(of_pod).chain(of_model).chain(of_call).collect()
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) type Tally = tributary_oracle::Tally<Arc<Series>>;
 /// The span names that stand for the other families. The name of an instance follows the first.
 pub(crate) const OF_INSTANCE: &str = "(instance) ";
 pub(crate) const OF_TOKENS: &str = "(tokens)";
+pub(crate) const OF_MODEL: &str = "(model)";
 pub(crate) const OF_CALL: &str = "(call) ";
 
 /// The tenant whose spans overflow. Which of them do depends on their order, so the oracle counts
@@ -64,6 +65,7 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
     let span_name = if is_named { group.span_name.as_str() } else { "" };
     let dimension =
         |name: &str| if is_named { group.dimensions.get(name).unwrap_or_default() } else { "" };
+    let has_status = group.family.has_kind_and_status();
     Arc::new(Series {
         tenant: tenant.as_str().into(),
         service: group.service.clone(),
@@ -74,11 +76,12 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
             }
             Family::Dependencies => call_name(span_name, dimension("peer")),
             Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
+            Family::Model(_) => OF_MODEL.into(),
             Family::Otlp => unreachable!("a tally has no OTLP deltas"),
             Family::Services | Family::Peers => unreachable!("the oracle counts no aggregates"),
         },
-        kind: if group.family.has_histogram() { group.kind.name() } else { "" }.into(),
-        status: if group.family.has_histogram() { group.status.name() } else { "" }.into(),
+        kind: if has_status { group.kind.name() } else { "" }.into(),
+        status: if has_status { group.status.name() } else { "" }.into(),
         region: group.external.get("region").unwrap_or_default().into(),
     })
 }

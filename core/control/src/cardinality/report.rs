@@ -98,6 +98,7 @@ impl Reporter<'_> {
             Some(Family::Spans) => largest_label(count).map(setting_for).unwrap_or_default(),
             Some(Family::Instances) => setting_for(LimitedLabel(INSTANCE)),
             Some(Family::Dependencies | Family::Inbound) => setting_for(LimitedLabel(PEER)),
+            Some(Family::Model(_)) => "metrics.dimensions, or metrics.llm_tokens: false".into(),
             Some(Family::Sum(_)) => "metrics.sums, or metrics.llm_tokens: false".into(),
             _ if row.name.contains(':') => "the recording rule or the SLOs that write it".into(),
             _ => FOR_SAMPLES.into(),

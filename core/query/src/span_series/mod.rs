@@ -31,6 +31,7 @@ mod active_ranges;
 mod boundaries;
 mod call_exemplars;
 mod columns;
+mod cost;
 mod day_counts;
 mod delta_histograms;
 mod ended_counters;
@@ -47,6 +48,7 @@ mod nodes;
 mod reading;
 mod requested_series;
 mod resolution;
+mod rows;
 mod samples;
 mod scan;
 mod service_graph;
@@ -73,6 +75,7 @@ use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;
 use tributary_store::{ListingSubject, Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
+use self::cost::Cost;
 pub use self::episodes::{ENVIRONMENTS, Episode, EpisodeSources, VERSION};
 pub use self::fed_series::FedSeries;
 pub use self::freshness::{EdgeWatermark, Freshness};
@@ -202,6 +205,8 @@ pub struct SpanSeries {
     cutover: Cutover,
     /// Whether stored series are left out, because they have the name of a span metric.
     has_only_spans: bool,
+    /// Sums of tokens leave out those before this time, at which a price changes.
+    tokens_since_ms: Option<TimeMs>,
 }
 
 /// The series of some shards.
@@ -226,6 +231,7 @@ impl SpanSeries {
             ignores_old_series: false,
             cutover: Cutover::Disabled,
             has_only_spans: false,
+            tokens_since_ms: None,
         }
     }
 
@@ -368,6 +374,9 @@ impl SpanSeries {
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         let read = async {
+            if let Some(cost) = Cost::for_selection(self, selection) {
+                return Ok(Box::pin(cost.read_samples(selection.clone())).await?.samples);
+            }
             match Box::pin(self.route(selection)).await? {
                 Route::Direct(source) => source.select_directly(selection).await,
                 Route::Joined(history) => Box::pin(history.select(selection)).await,
@@ -377,7 +386,11 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
-        match Box::pin(self.route(&request.selection())).await? {
+        let selection = request.selection();
+        if let Some(cost) = Cost::for_selection(self, &selection) {
+            return Box::pin(cost.scan(request)).await;
+        }
+        match Box::pin(self.route(&selection)).await? {
             Route::Direct(source) => source.scan_directly(request).await,
             Route::Joined(history) => Box::pin(history.scan(request)).await,
         }
@@ -390,6 +403,9 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
+        if let Some(cost) = Cost::for_selection(self, &request.selection) {
+            return Box::pin(cost.list(request)).await;
+        }
         let Selection { tenant, matchers, .. } = &request.selection;
         let list = async |source: Self| {
             let span = read_span("labels of ", matchers);

@@ -19,7 +19,7 @@ pub(super) struct Reading {
     pub(super) complete_to: Option<TimeMs>,
     /// Sums are computed as if they were complete only up to this time.
     pub(super) held_at: Option<TimeMs>,
-    /// Spans before this time do not count in sums: see `Cutover::At`.
+    /// Spans before this time do not count in sums: see `Cutover::At`, and the changes of prices.
     pub(super) first_counted_ms: Option<TimeMs>,
     /// Whether a counter keeps its value until the next rollup. In release 0.1.0 it does so only for
     /// the lookback, and a sum must not have the parts of only some cores.

@@ -10,6 +10,8 @@ use tributary_model::{Family, Field, Group, LimitedLabel};
 
 use crate::overflow::{OverflowLevel, overflow_weight};
 
+use crate::overflow::is_of_model;
+
 /// The memory for each unit of a map's capacity.
 const ENTRY_BYTES: usize = 20;
 const MAX_CANDIDATES: usize = 14_000;
@@ -113,7 +115,9 @@ impl ServiceCounts {
             Field::Service => service = value,
             _ => labels.extend(LimitedLabel::of(field).map(|label| (label, value))),
         });
-        (service, self.key((tenant, family.unwrap_or_default().tag(), service)), labels)
+        let family = family.unwrap_or_default();
+        labels.retain(|(label, _)| !is_of_model(&family, label.0));
+        (service, self.key((tenant, family.tag(), service)), labels)
     }
 
     fn key(&self, of: impl Hash) -> u64 {

@@ -4,41 +4,21 @@ use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use tributary_model::Amount;
 
+use super::models::other_names;
+use super::resources::Resource;
+
 /// The largest value that a span can add to a sum. Times the greatest weight, it still fits into a
 /// delta.
 const MAX_AMOUNT: Amount = Amount::from_whole(1 << 53);
 
-/// Attributes of OpenTelemetry's conventions, each with those that take its place if it is absent:
-/// its older names, and those of widespread instrumentation.
-const FALLBACKS: [(&str, &[&str]); 9] = [
-    (
-        crate::pod::WORKLOAD,
-        &[
-            "k8s.deployment.name",
-            "k8s.statefulset.name",
-            "k8s.daemonset.name",
-            "k8s.cronjob.name",
-            "k8s.job.name",
-            "k8s.replicaset.name",
-        ],
-    ),
-    ("deployment.environment.name", &["deployment.environment"]),
-    ("gen_ai.provider.name", &["gen_ai.system"]),
-    ("gen_ai.request.model", &["gen_ai.response.model"]),
-    ("gen_ai.usage.input_tokens", &["gen_ai.usage.prompt_tokens"]),
-    ("gen_ai.usage.output_tokens", &["gen_ai.usage.completion_tokens"]),
-    (
-        "gen_ai.usage.cache_read.input_tokens",
-        &["gen_ai.usage.cache_read_input_tokens", "gen_ai.usage.input_tokens.cached"],
-    ),
-    (
-        "gen_ai.usage.cache_creation.input_tokens",
-        &["gen_ai.usage.cache_creation_input_tokens", "gen_ai.usage.cache_write_input_tokens"],
-    ),
-    (
-        "gen_ai.usage.reasoning.output_tokens",
-        &["gen_ai.usage.reasoning_tokens", "gen_ai.usage.output_tokens.reasoning"],
-    ),
+/// The attributes that take the place of the workload's name if it is absent.
+const WORKLOADS: [&str; 6] = [
+    "k8s.deployment.name",
+    "k8s.statefulset.name",
+    "k8s.daemonset.name",
+    "k8s.cronjob.name",
+    "k8s.job.name",
+    "k8s.replicaset.name",
 ];
 
 /// The keys that are read. An attribute is known by the indexes of its keys here.
@@ -56,12 +36,10 @@ pub(super) struct Attribute {
 
 impl KeyList {
     pub(super) fn attribute(&mut self, name: &str) -> Attribute {
-        let fallbacks =
-            FALLBACKS.iter().filter(|(own, _)| *own == name).flat_map(|(_, others)| *others);
-        Attribute {
-            name: name.into(),
-            keys: [&name].into_iter().chain(fallbacks).map(|key| self.index(key)).collect(),
-        }
+        let workloads = WORKLOADS.into_iter().filter(|_| name == crate::pod::WORKLOAD);
+        let mut keys = vec![self.index(name)];
+        keys.extend(workloads.chain(other_names(name)).map(|key| self.index(key)));
+        Attribute { name: name.into(), keys }
     }
 
     pub(super) fn index(&mut self, key: &str) -> usize {
@@ -76,6 +54,11 @@ impl Attribute {
     /// The index of the first key for which a span has a value, with that value.
     pub(super) fn find<'v>(&self, values: &'v [Option<AnyValue>]) -> Option<(usize, &'v AnyValue)> {
         self.keys.iter().find_map(|key| Some((*key, values.get(*key)?.as_ref()?)))
+    }
+
+    /// Its text in a resource, and whether that was shortened.
+    pub(super) fn in_resource<'r>(&self, resource: &'r Resource) -> Option<(&'r str, bool)> {
+        self.keys.iter().find_map(|key| resource.get(*key))
     }
 }
 

@@ -6,10 +6,28 @@
 use super::attribute_keys::MAX_ATTRIBUTE_KEYS;
 use super::padded::PaddedBytes;
 
+/// Indexes of keys, as a bit set.
+#[derive(Debug, Default)]
+pub(super) struct KeySet([u64; MAX_ATTRIBUTE_KEYS / 64]);
+
+impl KeySet {
+    /// Returns whether the key is new.
+    #[inline(always)]
+    pub(super) fn insert(&mut self, key: usize) -> bool {
+        let is_new = !self.has(key);
+        self.0[key / 64] |= 1 << (key % 64);
+        is_new
+    }
+
+    #[inline(always)]
+    pub(super) fn has(&self, key: usize) -> bool {
+        self.0[key / 64] & (1 << (key % 64)) != 0
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct FoundValues<'a> {
-    /// The indexes of the keys that were found, as a bit set.
-    keys: [u64; MAX_ATTRIBUTE_KEYS / 64],
+    keys: KeySet,
     /// Each value with the index of its key, in the order of the span.
     values: Vec<(usize, PaddedBytes<'a>)>,
 }
@@ -24,16 +42,18 @@ impl<'a> FoundValues<'a> {
     /// If a key occurs several times, its first value counts.
     #[inline(always)]
     pub(super) fn add(&mut self, key: usize, value: PaddedBytes<'a>) {
-        let word = &mut self.keys[key / 64];
-        let bit = 1 << (key % 64);
-        if *word & bit == 0 {
-            *word |= bit;
+        if self.keys.insert(key) {
             self.values.push((key, value));
         }
     }
 
     pub(super) fn has(&self, key: usize) -> bool {
-        self.keys[key / 64] & (1 << (key % 64)) != 0
+        self.keys.has(key)
+    }
+
+    #[inline(always)]
+    pub(super) fn has_any(&self, keys: &KeySet) -> bool {
+        self.keys.0.iter().zip(keys.0).fold(0, |both, (found, wanted)| both | (found & wanted)) != 0
     }
 
     /// Removes the values of all keys from this one on. No value can be added afterwards.

@@ -13,7 +13,9 @@ use tributary_model::{
 
 use super::attribute_keys::AttributeKeys;
 use super::attributes::{Attribute, KeyList};
+use super::found_values::KeySet;
 use super::known::{Contribution, InstanceKey};
+use super::models::ModelReader;
 use super::padded::PaddedBytes;
 use super::peer::{PeerKeys, has_peer, origin_len};
 use super::processing::{self, CompiledFilter, CompiledProcessing};
@@ -34,7 +36,7 @@ const HOST: &str = "host.name";
 #[derive(Debug)]
 pub(super) struct Grouping {
     /// The keys that are read: those on which groups depend, then those that are only numbers, then
-    /// those that only name peers, then those that only resources have.
+    /// those that only name peers or mark model calls, then those that only resources have.
     pub(super) names: Vec<String>,
     /// The number of keys on which groups depend.
     grouping_keys: usize,
@@ -57,6 +59,10 @@ pub(super) struct Grouping {
     /// The keys of a pod's id, IP address and name.
     pod: [usize; 3],
     sums: Vec<Sum>,
+    /// A span with one of these keys may be a model call.
+    pub(super) model_markers: KeySet,
+    /// `None` if model calls are not counted.
+    pub(super) models: Option<ModelReader>,
     /// The attribute that has the sampling rate.
     pub(super) rate: Option<Attribute>,
     /// The greatest weight that a span or a resource can state.
@@ -136,6 +142,8 @@ impl Grouping {
         let keys_without_peer = keys.names.len();
         let is_signed = |key| !(grouping_keys..keys_without_peer).contains(&key);
         let peer = config.dependencies.then(|| PeerKeys::new(&mut keys, is_signed));
+        let model_markers =
+            if config.model_calls { ModelReader::markers(&mut keys) } else { KeySet::default() };
         let span_keys = AttributeKeys::new(keys.names.iter().map(String::as_str));
         let weight = |(service, rate): (&String, &f64)| {
             Some((service.clone(), Weight::from_rate(*rate).ok()?))
@@ -148,6 +156,8 @@ impl Grouping {
                 Vec::new()
             },
             pod: [POD_UID, POD_IP, POD_NAME].map(|name| keys.index(name)),
+            model_markers,
+            models: config.model_calls.then(|| ModelReader::new(&mut keys)),
             resource_keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
             names: keys.names,
             grouping_keys,
@@ -191,7 +201,7 @@ impl Grouping {
         &self,
         resource: &Resource,
     ) -> Option<Result<Weight, InvalidWeight>> {
-        let (rate, _) = resource_value(self.rate.as_ref()?, resource)?;
+        let (rate, _) = self.rate.as_ref()?.in_resource(resource)?;
         let weight = Weight::from_rate(rate.parse().unwrap_or(f64::NAN));
         Some(weight.and_then(|weight| self.limited(weight)))
     }
@@ -256,7 +266,7 @@ impl Grouping {
             let mut value_limit = TextLimit::default();
             if let Some((_, value)) = attribute.find(values) {
                 all.set(&attribute.name, value_limit.shorten(text(value)));
-            } else if let Some((text, is_shortened)) = resource_value(attribute, resource) {
+            } else if let Some((text, is_shortened)) = attribute.in_resource(resource) {
                 value_limit.any_shortened = is_shortened;
                 all.set(&attribute.name, text);
             }
@@ -365,9 +375,8 @@ impl Grouping {
         let text = |key: usize| resource.get(key).map_or("", |(text, _)| text);
         let name = self.instance_name(resource).unwrap_or_default();
         let dimensions = self.attributes[..self.dimensions].iter();
-        let dimensions = dimensions.filter_map(|attribute| {
-            Some((&*attribute.name, resource_value(attribute, resource)?.0))
-        });
+        let dimensions = dimensions
+            .filter_map(|attribute| Some((&*attribute.name, attribute.in_resource(resource)?.0)));
         let host = self.instance.last().map(|key| (HOST, text(*key)));
         let host = host.filter(|(_, host)| !host.is_empty());
         let nested = if key.is_nested { "true" } else { "" };
@@ -415,8 +424,4 @@ impl Sum {
             )
         })
     }
-}
-
-fn resource_value<'r>(attribute: &Attribute, resource: &'r Resource) -> Option<(&'r str, bool)> {
-    attribute.keys.iter().find_map(|key| resource.get(*key))
 }

@@ -26,6 +26,7 @@ mod found_values;
 mod globs;
 mod grouping;
 mod known;
+mod models;
 mod outcome;
 mod padded;
 mod peer;
@@ -45,6 +46,7 @@ use cache::WalkerCache;
 use globs::Globs;
 use grouping::Grouping;
 use known::KnownGroups;
+pub use models::{ClaimedCalls, RecentCalls};
 use outcome::{Broken, MAX_CELLS, MAX_GROUP_BYTES, walk_error};
 pub use outcome::{WalkError, Walked};
 use pending::PendingSpans;
@@ -66,6 +68,16 @@ pub struct Walker {
     globs: Option<Globs>,
     cache: WalkerCache,
     layout: LayoutId,
+}
+
+/// A request of spans, as it has arrived.
+#[derive(Clone, Copy)]
+pub struct ReceivedSpans<'a> {
+    pub bytes: &'a [u8],
+    pub tenant: &'a Tenant,
+    pub arrival_ns: u64,
+    /// Finds the pod whose attributes are added to a resource.
+    pub pods: Option<FindPod<'a>>,
 }
 
 impl Walker {
@@ -91,25 +103,25 @@ impl Walker {
         self.cache.generation != self.groups.generation()
     }
 
+    /// Walks a request that has no pods, and shares no model calls with other requests.
     pub fn walk(
         &mut self,
         bytes: &[u8],
         tenant: &Tenant,
         arrival_ns: u64,
     ) -> Result<Walked, WalkError> {
-        self.walk_with_pods(bytes, tenant, arrival_ns, None)
+        let claimed = &mut ClaimedCalls::new(Arc::default(), tenant.clone());
+        self.walk_request(ReceivedSpans { bytes, tenant, arrival_ns, pods: None }, claimed)
     }
 
-    /// Walks a request, and also adds the attributes of its pod to each resource.
-    pub fn walk_with_pods(
+    /// Walks a request, and adds its model calls to `claimed`.
+    pub fn walk_request(
         &mut self,
-        bytes: &[u8],
-        tenant: &Tenant,
-        arrival_ns: u64,
-        pods: Option<FindPod<'_>>,
+        request: ReceivedSpans<'_>,
+        claimed: &mut ClaimedCalls,
     ) -> Result<Walked, WalkError> {
         if let Some(globs) = &mut self.globs
-            && globs.add_keys_of(bytes, &self.config)
+            && globs.add_keys_of(request.bytes, &self.config)
         {
             self.grouping = Grouping::new(&self.config, globs.keys());
             self.cache.clear();
@@ -120,12 +132,12 @@ impl Walker {
         let mut walk = Walk::new(
             &self.config,
             &self.grouping,
-            tenant,
             &mut self.cache,
             RequestDeltas::new(self.layout),
-            arrival_ns,
+            request,
+            claimed,
         );
-        let walked = match walk.request(bytes, pods) {
+        let walked = match walk.request(request.pods) {
             Ok(()) => Ok(walk.finish(&self.groups, generation)),
             Err(error) => {
                 self.cache.known.truncate(known_before);

@@ -170,6 +170,11 @@ impl Resources {
         &self.cached[at as usize].resource
     }
 
+    /// The hash of a resource's bytes, which is the same in all walkers of an edge.
+    pub(super) fn hash_of(&self, at: u32) -> u128 {
+        self.cached[at as usize].hash
+    }
+
     #[inline(always)]
     pub(super) fn class(&self, at: u32) -> u32 {
         self.cached[at as usize].class

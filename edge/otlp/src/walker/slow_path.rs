@@ -88,18 +88,18 @@ fn attribute_key(attribute: &[u8]) -> Result<&[u8], BrokenWire> {
     Ok(found)
 }
 
-/// The values of the first `wanted` of `keys`. If a key occurs several times, the first attribute
+/// The values of the wanted ones of `keys`. If a key occurs several times, the first attribute
 /// counts; one without a value counts as absent.
 pub(super) fn attributes(
     message: &[u8],
     field: u32,
     keys: &AttributeKeys,
-    wanted: usize,
+    is_wanted: impl Fn(usize) -> bool,
 ) -> Result<Vec<Option<AnyValue>>, Broken> {
     let mut found: Vec<Option<KeyValue>> = vec![None; keys.len()];
     each_message::<Broken>(message, field, |attribute| {
         let key = attribute_key(attribute)?;
-        if let Some(at) = keys.find(key).filter(|at| *at < wanted)
+        if let Some(at) = keys.find(key).filter(|at| is_wanted(*at))
             && found[at].is_none()
         {
             let decoded = if attribute.len() > MAX_ATTRIBUTE_BYTES {

@@ -1,14 +1,16 @@
 //! Maps the tenant registry to the messages of `tenants.proto`.
 
 use tributary_model::{
-    AttributeSum, Cutover, HaLabels, MetricNames, OtlpMetrics, Percentage, Rename, Replacement,
-    Sampling, SamplingPolicy, SpanFilter, SpanProcessing, TailSampling, Tenant,
+    AttributeSum, Cutover, Date, HaLabels, MetricNames, ModelPrice, OtlpMetrics, Percentage,
+    PriceList, Rename, Replacement, Sampling, SamplingPolicy, SpanFilter, SpanProcessing,
+    TailSampling, Tenant,
 };
 use tributary_span_names::{ServiceTemplates, Template, TemplateChanges, TemplateState};
 
 use crate::cardinality::{Restrictions, TemplateMode, TenantTemplates};
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
+use crate::stored::Field;
 use crate::tenant::{Limits, MetricRules, Retention, TenantSpec};
 use crate::tenant_registry::{RegistryChange, TenantRegistry};
 use crate::{stored_enum, stored_field, stored_struct};
@@ -77,8 +79,10 @@ stored_struct!(MetricRules {
     sums,
     names,
     job,
-    cutover
+    cutover,
+    prices
 });
+stored_struct!(ModelPrice { model, from, input, cache_read, cache_write, output });
 stored_struct!(MetricNames { namespaces, bare, span_name_label, listed });
 stored_struct!(
     SpanProcessing,
@@ -130,6 +134,12 @@ stored_field!(Tenant as String, |tenant| tenant.to_string(), |name| Tenant::new(
 stored_field!(Fingerprint as String, |hash| hash.to_string(), |digits| digits.try_into().ok());
 stored_field!(Scope as String, |scope| scope.word().into(), |word| Scope::named(&word));
 stored_field!(Cutover as String, |cutover| cutover.to_string(), |text| text.parse().ok());
+stored_field!(Date as i64, |date| date.0, |time_ms| Some(Date(time_ms)));
+stored_field!(
+    PriceList as Vec<tributary_proto::metadata::ModelPrice>,
+    |list| list.0.iter().map(Field::to_field).collect(),
+    |entries| Some(PriceList(Vec::<ModelPrice>::from_field(entries)?.into()))
+);
 stored_field!(Percentage as u32, |share| share.0, |millionths| Some(Percentage(millionths)));
 stored_field!(TemplateState as String, |state| state.name().into(), |name| Self::named(&name));
 stored_field!(TemplateMode as u32, |mode| *mode as u32, |at| Self::ALL.get(at as usize).copied());

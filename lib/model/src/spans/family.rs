@@ -8,6 +8,7 @@ use ts_rs::TS;
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::spans::amount::Amount;
+use crate::spans::model_calls::ModelTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
@@ -33,6 +34,9 @@ pub enum Family {
     Services,
     /// The aggregates of `Dependencies`, which also keep the peer. No metric name selects them.
     Peers,
+    /// A time of calls to language models, each call once. These groups are encoded as those of a
+    /// sum with a reserved name, which release 0.1.0 can journal and store (decision 0123).
+    Model(ModelTime),
 }
 
 /// The aspect of a group's deltas that a metric shows.
@@ -126,8 +130,15 @@ const PEERS: u8 = 7;
 impl Family {
     pub const MAX_NAME_BYTES: usize = 64;
     /// All families of spans that have metrics, but for the sums, whose names tenants choose.
-    pub const BUILT_IN: [Family; 4] =
-        [Family::Spans, Family::Instances, Family::Dependencies, Family::Inbound];
+    pub const BUILT_IN: [Family; 7] = [
+        Family::Spans,
+        Family::Instances,
+        Family::Dependencies,
+        Family::Inbound,
+        Family::Model(ModelTime::Call),
+        Family::Model(ModelTime::FirstToken),
+        Family::Model(ModelTime::OutputToken),
+    ];
 
     /// The families whose labels come and go in any number, as pods and their addresses do. Their
     /// groups do not count towards a tenant's daily limit. Each edge limits how many it has at one
@@ -136,13 +147,14 @@ impl Family {
         [Family::Instances, Family::Dependencies, Family::Inbound, Family::Otlp];
 
     /// `None` unless the name consists of `a-z`, `0-9` and `_`, and gives a metric name that no
-    /// other family has.
+    /// family of release 0.1.0 has.
     pub fn sum(name: &str) -> Option<Self> {
         let is_word = name
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
-        let is_taken = Self::BUILT_IN.iter().any(|family| {
-            matches!(name.strip_prefix(family.infix()), Some("calls" | "seen_spans"))
+        let is_taken = Self::BUILT_IN.iter().any(|family| match family {
+            Family::Model(_) => family.key() == name,
+            _ => matches!(name.strip_prefix(family.infix()), Some("calls" | "seen_spans")),
         });
         (is_word && (1..=Self::MAX_NAME_BYTES).contains(&name.len()) && !is_taken)
             .then(|| Family::Sum(name.into()))
@@ -151,9 +163,13 @@ impl Family {
     /// The metrics that are listed for the family's groups.
     pub fn metrics(&self) -> &'static [Metric] {
         match self {
-            Family::Spans | Family::Instances | Family::Dependencies => {
+            Family::Spans
+            | Family::Instances
+            | Family::Dependencies
+            | Family::Model(ModelTime::Call) => {
                 &[Metric::Calls, Metric::Count, Metric::Sum, Metric::Buckets]
             }
+            Family::Model(_) => &[Metric::Count, Metric::Sum, Metric::Buckets],
             Family::Inbound => &[Metric::Calls],
             Family::Sum(_) => &[Metric::Total],
             Family::Otlp | Family::Services | Family::Peers => &[],
@@ -175,6 +191,10 @@ impl Family {
         !matches!(self, Family::Sum(_) | Family::Inbound | Family::Otlp)
     }
 
+    pub fn has_kind_and_status(&self) -> bool {
+        self.has_histogram() && !matches!(self, Family::Model(_))
+    }
+
     pub fn has_span_name(&self) -> bool {
         matches!(self, Family::Spans | Family::Dependencies)
     }
@@ -190,6 +210,9 @@ impl Family {
             Family::Instances => "instance_",
             Family::Dependencies | Family::Peers => "dependency_",
             Family::Inbound => "inbound_",
+            Family::Model(ModelTime::Call) => "model_",
+            Family::Model(ModelTime::FirstToken) => "model_first_token_",
+            Family::Model(ModelTime::OutputToken) => "model_output_token_",
         }
     }
 
@@ -205,6 +228,9 @@ impl Family {
             Family::Services => "Services",
             Family::Peers => "Peers",
             Family::Sum(name) => name,
+            Family::Model(ModelTime::Call) => "__model_call",
+            Family::Model(ModelTime::FirstToken) => "__model_first_token",
+            Family::Model(ModelTime::OutputToken) => "__model_output_token",
         }
     }
 
@@ -221,14 +247,14 @@ impl Family {
         Family::decode(&mut Reader::new(group)).ok()
     }
 
-    /// The first byte of the family's encoded groups. All sums have the same one.
+    /// The first byte of the family's encoded groups. All sums and model times have the same one.
     pub fn tag(&self) -> u8 {
         match self {
             Family::Spans => SPANS,
             Family::Instances => INSTANCES,
             Family::Dependencies => DEPENDENCIES,
             Family::Inbound => INBOUND,
-            Family::Sum(_) => SUM,
+            Family::Sum(_) | Family::Model(_) => SUM,
             Family::Otlp => OTLP,
             Family::Services => SERVICES,
             Family::Peers => PEERS,
@@ -237,8 +263,8 @@ impl Family {
 
     pub(crate) fn encode(&self, w: &mut Writer) {
         w.u8(self.tag());
-        if let Family::Sum(name) = self {
-            w.str(name);
+        if self.tag() == SUM {
+            w.str(self.key());
         }
     }
 
@@ -251,7 +277,9 @@ impl Family {
             OTLP => Ok(Family::Otlp),
             SERVICES => Ok(Family::Services),
             PEERS => Ok(Family::Peers),
-            SUM => Family::sum(r.str()?).ok_or(DecodeError::Bad("the name of a sum")),
+            SUM => Family::from_key(r.str()?)
+                .filter(|family| family.tag() == SUM)
+                .ok_or(DecodeError::Bad("the name of a sum")),
             _ => Err(DecodeError::Bad("metric family")),
         }
     }

@@ -70,13 +70,13 @@ impl Group {
     /// All fields of the group with their values.
     pub fn fields(&self) -> impl Iterator<Item = (Field<'_>, &str)> {
         let is_of_spans = self.family == Family::Spans;
-        let has_histogram = self.family.has_histogram();
+        let has_status = self.family.has_kind_and_status();
         let own = [
             (!is_of_spans).then_some((Field::Family, self.family.key())),
             Some((Field::Service, self.service.as_str())),
             self.family.has_span_name().then_some((Field::SpanName, &self.span_name)),
-            has_histogram.then_some((Field::Kind, self.kind.name())),
-            has_histogram.then_some((Field::Status, self.status.name())),
+            has_status.then_some((Field::Kind, self.kind.name())),
+            has_status.then_some((Field::Status, self.status.name())),
         ];
         let field = if self.family == Family::Otlp { Field::Label } else { Field::Dimension };
         let dimensions = self.dimensions.iter().map(move |(name, value)| (field(name), value));

@@ -31,8 +31,8 @@ pub struct GroupId(pub u128);
 pub struct Group {
     pub family: Family,
     pub service: String,
-    /// Only the families of spans and of dependencies have a span name, and only families with a
-    /// histogram have a kind and a status.
+    /// Only the families of spans and of dependencies have a span name, and only
+    /// [some](Family::has_kind_and_status) have a kind and a status.
     pub span_name: String,
     pub kind: SpanKind,
     pub status: StatusCode,
@@ -87,7 +87,7 @@ impl Group {
         if self.family.has_span_name() {
             w.str(&self.span_name);
         }
-        if self.family.has_histogram() {
+        if self.family.has_kind_and_status() {
             w.u8(self.kind as u8);
             w.u8(self.status as u8);
         }
@@ -116,7 +116,7 @@ impl Group {
     ) -> Result<(Family, [&'a str; 2], SpanKind, StatusCode), DecodeError> {
         let family = Family::decode(r)?;
         let texts = [r.str()?, if family.has_span_name() { r.str()? } else { "" }];
-        let (kind, status) = if family.has_histogram() {
+        let (kind, status) = if family.has_kind_and_status() {
             (SpanKind::decode(r)?, StatusCode::decode(r)?)
         } else {
             Default::default()
@@ -137,7 +137,7 @@ impl Group {
                 take(field, value);
             }
         }
-        if family.has_histogram() {
+        if family.has_kind_and_status() {
             take(Field::Kind, kind.name());
             take(Field::Status, status.name());
         }

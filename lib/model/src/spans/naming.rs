@@ -9,11 +9,11 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
 use crate::metadata::Metadata;
-use crate::spans::attribute_sum::AttributeSum;
 use crate::spans::delta::SPAN_WEIGHT;
 use crate::spans::family::{Family, Metric};
 use crate::spans::field::Field;
 use crate::spans::group::Group;
+use crate::spans::model_calls::{CostMetric, ModelTime, TokenKind};
 
 /// The label that a Collector's exporters make of the service's namespace and name.
 pub const JOB: &str = "job";
@@ -147,30 +147,43 @@ impl Naming {
             ns => format!("units of {ns} ns"),
         };
         let mut all = Vec::new();
-        for (family, by) in [
+        let latency = |family| self.metric(family, Metric::Sum).trim_end_matches("_sum").to_owned();
+        for (family, by) in &[
             (Family::Spans, ""),
             (Family::Instances, " by instance"),
             (Family::Dependencies, " by dependency"),
+            (Family::Model(ModelTime::Call), " to language models"),
         ] {
-            let latency = self.metric(&family, Metric::Sum).trim_end_matches("_sum").to_owned();
             all.push(of(
-                &self.metric(&family, Metric::Calls),
+                &self.metric(family, Metric::Calls),
                 "counter",
                 format!("Number of calls{by}, counted by their spans."),
             ));
-            all.push(of(&latency, "histogram", format!("Duration of calls{by} in {unit}.")));
+            all.push(of(
+                &latency(family),
+                "histogram",
+                format!("Duration of calls{by} in {unit}."),
+            ));
+        }
+        for (family, what) in &[
+            (Family::Model(ModelTime::FirstToken), "Time to the first token"),
+            (Family::Model(ModelTime::OutputToken), "Time per output token"),
+        ] {
+            all.push(of(
+                &latency(family),
+                "histogram",
+                format!("{what} of model calls in {unit}."),
+            ));
         }
         all.push(of(
             &self.metric(&Family::Inbound, Metric::Calls),
             "counter",
             "Number of server spans that have a parent.".into(),
         ));
-        for AttributeSum { name, attribute, .. } in AttributeSum::tokens() {
-            all.push(of(
-                &self.metric(&Family::Sum(name), Metric::Total),
-                "counter",
-                format!("Sum of the span attribute {attribute}."),
-            ));
+        let tokens = TokenKind::ALL.map(|kind| (kind.family(), kind.help()));
+        let costs = CostMetric::ALL.map(|metric| (metric.family(), metric.help()));
+        for (family, help) in tokens.into_iter().chain(costs) {
+            all.push(of(&self.metric(&family, Metric::Total), "counter", help.into()));
         }
         all
     }
@@ -452,6 +465,8 @@ mod tests {
             ("instance_latency_sum", Family::Instances, Metric::Sum),
             ("dependency_latency_bucket", Family::Dependencies, Metric::Buckets),
             ("inbound_calls_total", Family::Inbound, Metric::Calls),
+            ("model_calls_total", Family::Model(ModelTime::Call), Metric::Calls),
+            ("model_first_token_latency_sum", Family::Model(ModelTime::FirstToken), Metric::Sum),
             ("input_tokens_total", Family::Sum("input_tokens".into()), Metric::Total),
         ] {
             let name = format!("llm_traces_span_metrics_{name}");

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::spans::family::{Family, Metric};
 use crate::spans::naming::Naming;
+use crate::spans::prices::PriceList;
 use crate::text::rfc3339;
 
 const MILLISECONDS: u64 = 1_000_000;
@@ -42,6 +43,7 @@ pub struct MetricViews {
     /// See [`Naming::has_job`].
     pub has_job: bool,
     pub cutover: Cutover,
+    pub prices: PriceList,
 }
 
 /// The section `metrics.names` of a tenant's file.

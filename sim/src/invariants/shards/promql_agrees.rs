@@ -10,7 +10,7 @@ use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 
 use crate::invariants::{Violation, violated};
-use crate::oracle::{OF_INSTANCE, OF_TOKENS, Tally, call_name};
+use crate::oracle::{OF_INSTANCE, OF_MODEL, OF_TOKENS, Tally, call_name};
 
 const NAME: &str = "PromQL agrees with the clients";
 const LABELS: &str = "service_name, span_name, instance, peer, span_kind, status_code, region";
@@ -47,6 +47,10 @@ pub(crate) async fn promql_agrees(
             ]
             .map(sum)
             .join(" or ");
+            let of_models =
+                format!("sum by (service_name, region) (llm_traces_span_metrics_model_{metric})");
+            let query =
+                format!("{query} or label_replace({of_models}, 'span_name', '{OF_MODEL}', '', '')");
             let answered = answer(&source, tenant, &query, time_ms).await?;
             if let Some(what) = difference(&sent, &answered) {
                 return violated(NAME, format!("tenant {tenant}, {query}: {what}"));

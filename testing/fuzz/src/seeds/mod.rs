@@ -69,7 +69,7 @@ fn requests() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Sampled spans with tokens.
+/// Sampled spans with tokens, each of which a second library describes too.
 fn calls_to_models() -> Vec<u8> {
     let mut request =
         ExportTraceServiceRequest::decode(&request(4, 2, 10)[..]).expect("it was just encoded");
@@ -86,7 +86,24 @@ fn calls_to_models() -> Vec<u8> {
             text("gen_ai.request.model", "model"),
             integer("gen_ai.usage.input_tokens", 1200),
             attribute("gen_ai.usage.completion_tokens", Value::DoubleValue(30.0)),
+            text("gen_ai.response.id", state),
+            attribute("gen_ai.response.time_to_first_chunk", Value::DoubleValue(0.01)),
         ]);
+    }
+    for resource in &mut request.resource_spans {
+        let mut second = resource.scope_spans[0].clone();
+        second.scope.get_or_insert_default().name = "openinference".into();
+        for span in &mut second.spans {
+            span.parent_span_id.clone_from(&span.span_id);
+            span.attributes = vec![
+                text("openinference.span.kind", "LLM"),
+                text("llm.invocation_parameters", r#"{"model": "model"}"#),
+                text("llm.finish_reason", "length"),
+                integer("llm.token_count.prompt", 1200),
+                integer("llm.token_count.prompt_details.cache_read", 1024),
+            ];
+        }
+        resource.scope_spans.push(second);
     }
     request.encode_to_vec()
 }

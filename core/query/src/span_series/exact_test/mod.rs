@@ -4,6 +4,7 @@
 //! All of them send batches to a real store with several shards, and ask the engine in PromQL.
 
 mod aggregates;
+mod cost;
 mod cutover;
 mod equal_labels;
 mod expectations;

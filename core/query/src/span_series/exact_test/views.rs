@@ -25,7 +25,8 @@ async fn world() -> World {
 }
 
 fn source(world: &World, names: MetricNames) -> SpanSeries {
-    let views = MetricViews { names, has_job: true, cutover: Cutover::FirstSpan };
+    let views =
+        MetricViews { names, has_job: true, cutover: Cutover::FirstSpan, ..MetricViews::default() };
     world.source_with(Options { views: Arc::new(move |_| views.clone()), ..Options::default() })
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Labels, Naming};
 
-use super::increases::Rows;
+use crate::span_series::rows::Rows;
 use crate::span_series::service_graph::LE;
 
 /// The cumulative buckets of one classic histogram at each step, by ascending bounds.

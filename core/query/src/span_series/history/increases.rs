@@ -1,8 +1,6 @@
 //! The increases of stored counters, which the shards compute where they can.
 
-use std::collections::BTreeMap;
-
-use tributary_model::{Labels, METRIC_NAME, Tenant};
+use tributary_model::{Labels, Tenant};
 use tributary_store::Matcher;
 
 use super::name_matcher;
@@ -11,13 +9,10 @@ use crate::annotations::Annotations;
 use crate::eval::{KeyOf, SelectorRanges, increases, prepare};
 use crate::plan::RangeFunction;
 use crate::scan::{ScanOptions, ScanRequest};
-use crate::source::{AggregateOp, AggregatedSeries, Aggregation, Grouping, SourceError, TimeMs};
+use crate::source::{AggregateOp, Aggregation, Grouping, SourceError, TimeMs};
 use crate::span_series::SpanSeries;
+use crate::span_series::rows::Rows;
 use crate::steps::Steps;
-
-/// The value of each series at each step.
-#[derive(Default)]
-pub(super) struct Rows(pub(super) BTreeMap<Labels, Vec<Option<f64>>>);
 
 /// Old series of one metric.
 pub(super) struct Counters<'a> {
@@ -83,45 +78,5 @@ impl SpanSeries {
             }
         }
         Ok(rows)
-    }
-}
-
-impl Rows {
-    pub(super) fn add(&mut self, labels: Labels, values: Vec<Option<f64>>) {
-        if values.iter().all(Option::is_none) {
-            return;
-        }
-        let sums = self.0.entry(labels).or_insert_with(|| vec![None; values.len()]);
-        for (sum, value) in sums.iter_mut().zip(values) {
-            *sum = sum.iter().copied().chain(value).reduce(|a, b| a + b);
-        }
-    }
-
-    /// Adds each series, and each bucket of a histogram, under the labels that `output` gives it.
-    pub(super) fn add_all(
-        &mut self,
-        all: AggregatedSeries,
-        steps: usize,
-        output: impl Fn(&Labels) -> Labels,
-    ) {
-        let mut flat = AggregatedSeries::default();
-        flat.append(all, steps);
-        let cells = flat.values.chunks_exact(steps).zip(flat.present.chunks_exact(steps));
-        for (labels, (values, present)) in flat.labels.iter().zip(cells) {
-            let values = values.iter().zip(present).map(|(value, is)| is.then_some(*value));
-            self.add(output(labels), values.collect());
-        }
-    }
-
-    /// `metric` is the name of the metric from which the values were computed.
-    pub(super) fn into_series(self, metric: &str) -> AggregatedSeries {
-        let mut series = AggregatedSeries { metric: metric.into(), ..AggregatedSeries::default() };
-        for (mut labels, values) in self.0 {
-            labels.remove(METRIC_NAME);
-            series.labels.push(labels);
-            series.values.extend(values.iter().map(|value| value.unwrap_or_default()));
-            series.present.extend(values.iter().map(Option::is_some));
-        }
-        series
     }
 }

@@ -168,7 +168,7 @@ impl SpanSeries {
     pub(super) fn first_counted_ms(&self) -> Option<TimeMs> {
         match self.cutover {
             Cutover::At(time_ms) => Some(time_ms),
-            Cutover::Disabled | Cutover::FirstSpan => None,
+            Cutover::Disabled | Cutover::FirstSpan => self.tokens_since_ms,
         }
     }
 }

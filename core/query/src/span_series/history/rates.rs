@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_model::{Labels, METRIC_NAME, Metric};
 
 use super::buckets::with_bounds;
-use super::increases::{Counters, Rows};
+use super::increases::Counters;
 use super::old_metrics::{OldMetric, OldService};
 use super::{History, RATE_PERIOD_MS};
 use crate::eval::Samples;
@@ -28,6 +28,7 @@ use crate::source::{
 };
 use crate::span_series::nodes::with_retries;
 use crate::span_series::requested_series::RequestedSeries;
+use crate::span_series::rows::Rows;
 use crate::span_series::service_graph::LE;
 use crate::span_series::sums::exact_name;
 use crate::steps::Steps;

@@ -7,7 +7,6 @@ use tokio::time::timeout;
 use tributary_model::{Cutover, Family, Labels, Layout, METRIC_NAME, Metric};
 
 use super::buckets::OldHistogram;
-use super::increases::Rows;
 use super::{History, Route, name_matcher};
 use crate::eval::KeyOf;
 use crate::fine::{FineHistograms, HistogramSeries};
@@ -15,6 +14,7 @@ use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, Selection, SourceError, SpanSource,
 };
 use crate::span_series::SpanSeries;
+use crate::span_series::rows::Rows;
 use crate::span_series::service_graph::LE;
 use crate::span_series::sums::exact_name;
 

@@ -59,6 +59,15 @@ impl SumsRequest {
         self.reading.naming.parse(name.value())
     }
 
+    /// Whether `Reading::first_counted_ms` applies: to the spans at a cutover, and to one sum of
+    /// tokens at a change of prices.
+    pub(super) fn has_first_counted_time(&self) -> bool {
+        match self.target {
+            Target::AttributeSums => super::exact_name(&self.aggregate.matchers).is_some(),
+            _ => matches!(self.named(), Some((Family::Spans, _))),
+        }
+    }
+
     pub(super) fn metric(&self) -> Metric {
         self.named().map_or(Metric::Total, |(_, metric)| metric)
     }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tributary_model::{Family, Metric};
+use tributary_model::Metric;
 
 use super::output_sums::OutputSums;
 use super::request::{Content, SumsRequest, Target};
@@ -120,7 +120,7 @@ impl Table {
             let mut ranges =
                 StepRanges::of(aggregate, complete_to, boundaries, reading.fills_rollups);
             if let Some(time_ms) = reading.first_counted_ms
-                && let Some((Family::Spans, _)) = self.request.named()
+                && self.request.has_first_counted_time()
             {
                 ranges.begin_at(time_ms);
             }

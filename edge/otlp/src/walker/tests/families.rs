@@ -38,16 +38,6 @@ fn series(walker: &mut TestWalker, request: &ExportTraceServiceRequest) -> Vec<S
     lines
 }
 
-fn call(texts: &[(&str, &str)], tokens: &[(&str, i64)]) -> Span {
-    let texts = texts
-        .iter()
-        .map(|(key, text)| attribute(&format!("gen_ai.{key}"), Value::StringValue((*text).into())));
-    let tokens = tokens
-        .iter()
-        .map(|(key, count)| attribute(&format!("gen_ai.usage.{key}"), Value::IntValue(*count)));
-    Span { attributes: texts.chain(tokens).collect(), ..span("call", NOW - 1, NOW) }
-}
-
 fn pod_request(number: usize) -> ExportTraceServiceRequest {
     let mut request = request(vec![span("a", NOW - 1, NOW), span("b", NOW - 1, NOW)]);
     let own = [
@@ -58,26 +48,6 @@ fn pod_request(number: usize) -> ExportTraceServiceRequest {
     let resource = request.resource_spans[0].resource.as_mut().unwrap();
     resource.attributes.extend(own.map(|(key, text)| attribute(key, Value::StringValue(text))));
     request
-}
-
-#[test]
-fn tokens_count_once_under_their_old_and_new_names() {
-    let new = [("operation.name", "chat"), ("request.model", "m"), ("provider.name", "p")];
-    let old = [new[0], new[1], ("system", "p")];
-    let request = request(vec![
-        call(&new, &[("input_tokens", 100), ("output_tokens", 7), ("cache_read.input_tokens", 64)]),
-        call(&new, &[("input_tokens", 20), ("prompt_tokens", 20), ("output_tokens", -1)]),
-        call(&old, &[("prompt_tokens", 3), ("completion_tokens", 1)]),
-        Span { trace_state: "ot=th:8".into(), ..call(&new, &[("input_tokens", 500)]) },
-        call(&[("operation.name", "invoke_agent"), new[1]], &[("input_tokens", 1123)]),
-        call(&[], &[("input_tokens", 1123)]),
-    ]);
-    let labels = r#"{gen_ai_operation_name="chat",gen_ai_provider_name="p",gen_ai_request_model="m",service_name="shop"}"#;
-    let expected = [("cached", 64), ("input", 1123), ("output", 8)]
-        .map(|(kind, sum)| format!("{kind}_tokens_total{labels} {sum}"));
-    // The second time, all groups are cached.
-    let mut walker = TestWalker::new(&Config::default());
-    assert_eq!([(); 2].map(|()| series(&mut walker, &request)), [expected.clone(), expected]);
 }
 
 #[test]

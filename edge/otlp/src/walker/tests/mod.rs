@@ -5,6 +5,7 @@ mod exceptions;
 mod families;
 mod legal_encodings;
 mod legal_json;
-pub(super) mod oracle;
+pub(super) mod model_calls;
+mod oracle;
 mod pods;
 mod processing;

@@ -70,7 +70,16 @@ impl TestWalker {
         tenant: &Tenant,
         pods: Option<crate::pod::FindPod<'_>>,
     ) -> Result<Folded, WalkError> {
-        let walked = self.walker.walk_with_pods(bytes, tenant, NOW, pods)?;
+        let mut claimed = ClaimedCalls::new(Arc::default(), tenant.clone());
+        self.fold_request(ReceivedSpans { bytes, tenant, arrival_ns: NOW, pods }, &mut claimed)
+    }
+
+    pub(crate) fn fold_request(
+        &mut self,
+        request: ReceivedSpans<'_>,
+        claimed: &mut ClaimedCalls,
+    ) -> Result<Folded, WalkError> {
+        let walked = self.walker.walk_request(request, claimed)?;
         let mut window_deltas = WindowDeltas::default();
         window_deltas.merge(&self.config.layout, &walked.partial);
         let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &self.groups);

@@ -135,7 +135,12 @@ impl Walk<'_> {
 
     /// Adds to a group's cell, and returns the cell's index.
     #[inline(always)]
-    fn observe(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
+    pub(super) fn observe(
+        &mut self,
+        known: u32,
+        window: u32,
+        span: Observation,
+    ) -> Result<u32, Broken> {
         let group = self.cache.known.get(known);
         let partial = &mut self.walked.partial;
         if group.request == self.cache.request
@@ -179,7 +184,7 @@ impl Walk<'_> {
     }
 
     #[inline(always)]
-    fn window(&mut self, end_ns: u64) -> u32 {
+    pub(super) fn window(&mut self, end_ns: u64) -> u32 {
         let CurrentWindow { start_ns, width_ns, at } = self.window;
         if end_ns.wrapping_sub(start_ns) < width_ns {
             return at;

@@ -48,6 +48,7 @@ impl Walk<'_> {
         values.clear();
         let class = self.cache.resources.class(resource);
         if let Some(raw) = read(bytes, &range, self.grouping, values)
+            && !values.has_any(&self.grouping.model_markers)
             && let signature =
                 &mut self.cache.pending.signatures[self.cache.pending.spans.len() % MAX_PENDING]
             && sign(signature, &raw, class, values, self.grouping)

@@ -1,10 +1,12 @@
 //! Reads the resources and spans of one request.
 //!
 //! `fast_span` and `slow_span` find the groups of a span, `new_groups` adds those that are not
-//! cached, and `counting` adds the span to the request's deltas.
+//! cached, and `counting` adds the span to the request's deltas. `model_spans` does that for calls
+//! to language models.
 
 mod counting;
 mod fast_span;
+mod model_spans;
 mod new_groups;
 mod slow_span;
 
@@ -14,18 +16,20 @@ use opentelemetry_proto::tonic::common::v1::AnyValue;
 use tributary_model::{Tenant, Weight, WindowEnd};
 
 use self::counting::CurrentWindow;
+use self::model_spans::ModelSpans;
 use self::new_groups::NewGroup;
 use super::cache::WalkerCache;
 use super::found_values::FoundValues;
 use super::grouping::Grouping;
 use super::known::InstanceKey;
+use super::models::ClaimedCalls;
 use super::outcome::MAX_RESOURCE_BYTES;
 use super::padded::WINDOW_BYTES;
 use super::resources::Resource;
 use super::signature::Signature;
 use super::slowest::Slowest;
 use super::timeliness::{AcceptedTimes, Timeliness};
-use super::{Broken, Walked, slow_path};
+use super::{Broken, ReceivedSpans, Walked, slow_path};
 use crate::config::Config;
 use crate::pod::FindPod;
 use crate::request_deltas::RequestDeltas;
@@ -38,6 +42,8 @@ const SCOPE_SPANS_SPANS: u32 = 2;
 
 /// The state of reading one request.
 pub(super) struct Walk<'a> {
+    bytes: &'a [u8],
+    arrival_ns: u64,
     config: &'a Config,
     grouping: &'a Grouping,
     tenant: &'a Tenant,
@@ -62,6 +68,8 @@ pub(super) struct Walk<'a> {
     /// The signature of a span on the slow path, or of an instance.
     signature: Signature,
     slowest: Slowest,
+    models: ModelSpans<'a>,
+    claimed: &'a mut ClaimedCalls,
     /// What was wrong with the first invalid span or resource.
     first_problem: Option<Broken>,
     walked: Walked,
@@ -71,12 +79,14 @@ impl<'a> Walk<'a> {
     pub(super) fn new(
         config: &'a Config,
         grouping: &'a Grouping,
-        tenant: &'a Tenant,
         cache: &'a mut WalkerCache,
         partial: RequestDeltas,
-        arrival_ns: u64,
+        ReceivedSpans { bytes, tenant, arrival_ns, .. }: ReceivedSpans<'a>,
+        claimed: &'a mut ClaimedCalls,
     ) -> Self {
         Walk {
+            bytes,
+            arrival_ns,
             config,
             grouping,
             tenant,
@@ -93,6 +103,8 @@ impl<'a> Walk<'a> {
             instances: [None; InstanceKey::COUNT],
             signature: Signature::new(),
             slowest: Slowest::new(config.exemplars),
+            models: ModelSpans::default(),
+            claimed,
             first_problem: None,
             walked: Walked {
                 partial,
@@ -113,11 +125,8 @@ impl<'a> Walk<'a> {
 }
 
 impl Walk<'_> {
-    pub(super) fn request(
-        &mut self,
-        bytes: &[u8],
-        pods: Option<FindPod<'_>>,
-    ) -> Result<(), Broken> {
+    pub(super) fn request(&mut self, pods: Option<FindPod<'_>>) -> Result<(), Broken> {
+        let bytes = self.bytes;
         let mut values = FoundValues::default();
         let max_cached_bytes = self.cache.resources.bytes() + MAX_RESOURCE_BYTES;
         each_message_range(bytes, 0..bytes.len(), REQUEST_RESOURCE_SPANS, |range| {
@@ -125,6 +134,7 @@ impl Walk<'_> {
                 Ok(resource) => resource,
                 Err(problem) => return self.drop_block(&bytes[range], problem),
             };
+            self.models.resource = resource;
             let resources = &mut self.cache.resources;
             if resources.bytes() > max_cached_bytes {
                 return Err(Broken::TooManyResources);
@@ -138,6 +148,7 @@ impl Walk<'_> {
             let stated = self.grouping.stated_weight(resources.get(resource));
             self.walked.invalid_numbers += u64::from(matches!(stated, Some(Err(_))));
             each_message_range(bytes, range, RESOURCE_SPANS_SCOPE_SPANS, |range| {
+                self.models.block = range.clone();
                 each_message_range(bytes, range, SCOPE_SPANS_SPANS, |range| {
                     if bytes.len() - range.end < WINDOW_BYTES {
                         self.count_pending(bytes)?;
@@ -148,6 +159,7 @@ impl Walk<'_> {
             })
         })?;
         self.count_pending(bytes)?;
+        self.count_model_calls()?;
         let Walked { accepted, late, future, .. } = self.walked;
         match self.first_problem.take() {
             Some(problem) if accepted + late + future == 0 => Err(problem),
@@ -199,7 +211,7 @@ impl Walk<'_> {
             bytes,
             slow_path::RESOURCE_ATTRIBUTES,
             &self.grouping.resource_keys,
-            usize::MAX,
+            |_| true,
         )?;
         let class_of = |of: &Resource| self.grouping.class_of(self.tenant_at, of);
         Ok(self.cache.resources.add(self.tenant_at, bytes, Resource::of(&values), class_of))

@@ -1,4 +1,4 @@
-//! Counts a span that the fast path cannot read, by decoding its fields and attributes.
+//! Counts a span that the fast path cannot read, or that may be a model call, by decoding its fields and attributes.
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
@@ -32,7 +32,7 @@ impl Walk<'_> {
             bytes,
             slow_path::SPAN_ATTRIBUTES,
             &self.grouping.span_keys,
-            self.grouping.keys_of(span.kind),
+            |key| key < self.grouping.keys_of(span.kind) || self.grouping.model_markers.has(key),
         );
         let mut values = match values {
             Ok(values) => values,
@@ -51,7 +51,7 @@ impl Walk<'_> {
         }
         let groups =
             self.grouping.groups(self.cache.resources.get(resource), span.fields(), &values);
-        self.count_in(groups, resource, &span, values)
+        self.count_in(groups, resource, (bytes, &span), values)
     }
 
     /// Counts a span of which all groups and attributes were decoded.
@@ -59,7 +59,7 @@ impl Walk<'_> {
         &mut self,
         groups: Option<SpanGroups>,
         resource: u32,
-        span: &SpanView<'_>,
+        (bytes, span): (&[u8], &SpanView<'_>),
         values: Vec<Option<AnyValue>>,
     ) -> Result<(), Broken> {
         let Some(SpanGroups {
@@ -96,6 +96,13 @@ impl Walk<'_> {
                 || span.ids,
             )?;
         }
-        instance.map_or(Ok(()), |key| self.count_instance(resource, key, (window, duration)))
+        instance.map_or(Ok(()), |key| self.count_instance(resource, key, (window, duration)))?;
+        let is_marker = |(key, value): (usize, &Option<AnyValue>)| {
+            value.is_some() && self.grouping.model_markers.has(key)
+        };
+        if self.values.iter().enumerate().any(is_marker) {
+            self.collect_model_span((bytes, span), resource, (group, duration.weight))?;
+        }
+        Ok(())
     }
 }

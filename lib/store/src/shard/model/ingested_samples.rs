@@ -19,11 +19,12 @@ pub(crate) type IngestedSamples = BTreeMap<(Tenant, i64), u64>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SamplesByDay(BTreeMap<Day, u64>);
 
-/// The number of samples that one window of a group counts as.
+/// The number of samples that one window of a group counts as. The times of model calls count as
+/// one, since a replica of release 0.1.0 takes them for sums, and all replicas have to agree.
 pub(crate) fn samples_of(family: &Family, layout: &Layout) -> u64 {
     if family.is_aggregate() {
         0
-    } else if family.has_histogram() {
+    } else if family.has_kind_and_status() {
         layout.bounds_ns().len() as u64 + 3
     } else {
         1

@@ -398,7 +398,9 @@ impl View {
     ) -> tributary_disk::Result<Vec<Sighting>> {
         let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
         let ids = |family| GroupId::range_of(tenant, family, wanted.service);
-        let id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
+        let mut id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
+        // The times of model calls lie among the sums.
+        id_ranges.dedup();
         let mut entries: Vec<_> = match wanted.kind {
             SeriesKind::Series => self
                 .head

@@ -90,7 +90,8 @@ pub(super) async fn run(args: &CompareArgs) -> Result<u8> {
     ensure!(!queries.is_empty(), "these files have no PromQL queries");
     let names =
         MetricNames { namespaces: args.namespaces.clone(), bare: true, ..Default::default() };
-    let of_tenant = MetricViews { names, has_job: true, cutover: Cutover::FirstSpan };
+    let of_tenant =
+        MetricViews { names, has_job: true, cutover: Cutover::FirstSpan, ..MetricViews::default() };
     let comparison = Comparison {
         old: Server::source(&args.source, args.source_config.as_deref(), &args.core)?,
         new: Server::core(&args.core, &[])?,

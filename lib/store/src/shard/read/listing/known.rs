@@ -73,8 +73,9 @@ impl Known {
             ListedData::SpanMetrics { naming, .. } => {
                 let mut families = Vec::from(Family::BUILT_IN);
                 families.retain(|family| !self.derived(data, Some(family.clone())).is_empty());
-                // One sum stands for all of them.
+                // One sum stands for all of them, and for the times of model calls.
                 families.push(Family::Sum(String::new()));
+                families.dedup_by_key(|family| family.tag());
                 let service = required_value(matchers, &naming.service);
                 families.iter().map(|family| GroupId::range_of(tenant, family, service)).collect()
             }

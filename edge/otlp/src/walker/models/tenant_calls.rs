@@ -1,0 +1,298 @@
+//! The recent calls of one tenant, and the search for the call that a span describes.
+//!
+//! A call has at most one span of each instrumentation scope. A further span belongs to it by the
+//! first [`Evidence`] that holds. Where several calls fit, it joins the one that ended first, which
+//! leaves the most partners for the spans that follow.
+//!
+//! The index is sorted by the scopes that a call has. So a search skips all calls that have the
+//! span's own scope at once, even if thousands of them are equal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash, Hasher};
+use std::num::NonZeroU32;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use tributary_model::{ModelLabel, TokenKind};
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::call::{Addition, ModelCall, ModelSpan, Parts};
+
+/// The most spans of one call.
+const MAX_SCOPES: usize = 4;
+/// For each evidence, a search looks at so many sets of scopes, and twice at so many calls of each.
+const MAX_SCOPE_SETS: usize = 8;
+const MAX_CANDIDATES: usize = 64;
+/// Spans with the same response id may be this far apart, in nanoseconds.
+const RESPONSE_GAP_NS: u64 = 10_000_000_000;
+/// Spans end together if their ends are closer than this, in nanoseconds.
+const SAME_END_NS: u64 = 100_000_000;
+
+#[derive(Debug, Default)]
+pub(super) struct TenantCalls {
+    /// By their numbers, which ascend with their arrival.
+    calls: BTreeMap<u64, Remembered>,
+    index: BTreeSet<IndexEntry>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Remembered {
+    call: ModelCall,
+    pub(super) arrival_ns: u64,
+    /// What requests have counted of it. That is not all if one of them was refused.
+    counted: Parts,
+    described: Described,
+    /// The hashes under which the index has it.
+    keys: Vec<u64>,
+}
+
+/// Which spans a call has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Described {
+    scopes: [Option<NonZeroU32>; MAX_SCOPES],
+    has_response_id: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct IndexEntry {
+    key: u64,
+    described: Described,
+    end_ns: u64,
+    number: u64,
+}
+
+/// A reason to take two spans of one service, whose times overlap, for the same call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Evidence {
+    ResponseId,
+    /// The span is the parent of the other, and both or neither have failed. They end together, or
+    /// their input tokens do not differ: some libraries estimate those, and make response ids of
+    /// their own. A parent without tokens may even be of the same scope, as the AI SDK's span
+    /// around embeddings is.
+    Parent,
+    /// The same as `Parent`, for a span that arrives after its parent.
+    Child,
+    /// One lacks a response id, both or neither have failed, and they have the same tokens and
+    /// trace. Without output tokens, they also have the same model.
+    Trace,
+    /// The same as `Trace`, with the resource in place of the trace. Without any tokens, they also
+    /// have the same provider.
+    Resource,
+}
+
+const EVIDENCE: [Evidence; 5] =
+    [Evidence::ResponseId, Evidence::Parent, Evidence::Child, Evidence::Trace, Evidence::Resource];
+
+impl TenantCalls {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn oldest(&self) -> Option<(u64, &Remembered)> {
+        self.calls.first_key_value().map(|(number, oldest)| (*number, oldest))
+    }
+
+    /// The number of the call that a span describes, if that is known.
+    pub(super) fn find(&self, span: &ModelSpan) -> Option<u64> {
+        EVIDENCE.into_iter().find_map(|evidence| {
+            let key = evidence.key(span, false)?;
+            let sets = self.scope_sets(key).filter(|described| described.admits(span, evidence));
+            let found = sets.filter_map(|described| self.first_of(key, described, span, evidence));
+            found.min_by_key(|entry| entry.end_ns).map(|entry| entry.number)
+        })
+    }
+
+    pub(super) fn add(&mut self, number: u64, span: &ModelSpan, arrival_ns: u64) {
+        let mut new = Remembered {
+            call: span.call.clone(),
+            arrival_ns,
+            counted: Parts::default(),
+            described: Described::default(),
+            keys: Vec::new(),
+        };
+        new.note(span);
+        self.insert(number, new);
+    }
+
+    /// Adds a span to the call that [`Self::find`] has returned. The labels of a call that is
+    /// counted already have to stay.
+    pub(super) fn join(&mut self, number: u64, span: &ModelSpan, is_counted: bool) {
+        let mut known = self.remove(number).expect("it was just found");
+        known.note(span);
+        known.call.usage.complete(&span.call.usage);
+        if !is_counted {
+            known.call.complete_labels(&span.call);
+        }
+        self.insert(number, known);
+    }
+
+    /// Takes a span out of a call. The call stays if it has others, so that the span's retry finds
+    /// it.
+    pub(super) fn leave(&mut self, number: u64, scope: NonZeroU32) {
+        let Some(mut known) = self.remove(number) else { return };
+        let scopes = &mut known.described.scopes;
+        scopes.iter_mut().find_map(|slot| slot.take_if(|own| *own == scope));
+        scopes.sort();
+        if scopes.iter().any(Option::is_some) {
+            self.insert(number, known);
+        }
+    }
+
+    /// Returns what nobody has counted of a call, and leaves that to the caller.
+    pub(super) fn take_uncounted(&mut self, number: u64) -> Addition {
+        let known = self.calls.get_mut(&number).expect("it was just added or joined");
+        let all = Parts::all(&known.call.usage);
+        let parts = all.without(std::mem::replace(&mut known.counted, all));
+        Addition { call: known.call.clone(), parts }
+    }
+
+    /// Leaves parts that were taken to the next span of the call.
+    pub(super) fn give_back(&mut self, number: u64, parts: Parts) {
+        if let Some(known) = self.calls.get_mut(&number) {
+            known.counted = known.counted.without(parts);
+        }
+    }
+
+    pub(super) fn remove(&mut self, number: u64) -> Option<Remembered> {
+        let known = self.calls.remove(&number)?;
+        known.entries(number).for_each(|entry| _ = self.index.remove(&entry));
+        self.bytes -= known.bytes();
+        Some(known)
+    }
+
+    fn insert(&mut self, number: u64, known: Remembered) {
+        self.index.extend(known.entries(number));
+        self.bytes += known.bytes();
+        self.calls.insert(number, known);
+    }
+
+    /// The different sets of scopes among the calls with a key.
+    fn scope_sets(&self, key: u64) -> impl Iterator<Item = Described> {
+        let next =
+            move |from| self.index.range((from, Unbounded)).next().filter(|of| of.key == key);
+        let first = next(Included(IndexEntry { key, ..IndexEntry::default() }));
+        let after = move |last: &&IndexEntry| {
+            next(Excluded(IndexEntry { end_ns: u64::MAX, number: u64::MAX, ..**last }))
+        };
+        std::iter::successors(first, after).take(MAX_SCOPE_SETS).map(|entry| entry.described)
+    }
+
+    fn first_of(
+        &self,
+        key: u64,
+        described: Described,
+        span: &ModelSpan,
+        evidence: Evidence,
+    ) -> Option<&IndexEntry> {
+        let gap_ns = if evidence == Evidence::ResponseId { RESPONSE_GAP_NS } else { 0 };
+        let end_ns = span.call.start_ns.saturating_sub(gap_ns);
+        let first = IndexEntry { key, described, end_ns, number: 0 };
+        let last = IndexEntry { end_ns: u64::MAX, number: u64::MAX, ..first };
+        // Many calls that only one library describes may come first. The span's own ends near it.
+        let near =
+            IndexEntry { end_ns: span.call.end_ns.saturating_add(SAME_END_NS).max(end_ns), ..last };
+        let earliest = self.index.range(first..=last).take(MAX_CANDIDATES);
+        let nearest = self.index.range(first..=near).rev().take(MAX_CANDIDATES);
+        earliest.chain(nearest).find(|entry| {
+            let call = &self.calls[&entry.number].call;
+            call.start_ns <= span.call.end_ns.saturating_add(gap_ns)
+                && evidence.holds(call, &span.call)
+        })
+    }
+}
+
+impl Remembered {
+    fn note(&mut self, span: &ModelSpan) {
+        let Described { scopes, has_response_id } = &mut self.described;
+        // Free slots sort first.
+        scopes[0] = Some(span.scope);
+        scopes.sort();
+        *has_response_id |= span.response.is_some();
+        for key in EVIDENCE.into_iter().filter_map(|evidence| evidence.key(span, true)) {
+            if !self.keys.contains(&key) {
+                self.keys.push(key);
+            }
+        }
+    }
+
+    fn entries(&self, number: u64) -> impl Iterator<Item = IndexEntry> {
+        let entry =
+            IndexEntry { key: 0, described: self.described, end_ns: self.call.end_ns, number };
+        self.keys.iter().map(move |key| IndexEntry { key: *key, ..entry })
+    }
+
+    /// The nodes of the two trees can be half empty.
+    fn bytes(&self) -> usize {
+        2 * (size_of::<Self>() + self.keys.len() * size_of::<IndexEntry>()) + self.call.text_bytes()
+    }
+}
+
+impl Described {
+    fn admits(&self, span: &ModelSpan, evidence: Evidence) -> bool {
+        let ids_differ = self.has_response_id && span.response.is_some();
+        let is_wrapper =
+            evidence == Evidence::Parent && span.call.usage.count(TokenKind::Input) == 0;
+        self.scopes[0].is_none()
+            && (is_wrapper || !self.scopes.contains(&Some(span.scope)))
+            && !(ids_differ && matches!(evidence, Evidence::Trace | Evidence::Resource))
+    }
+}
+
+impl Evidence {
+    /// A hash of what has to be equal. `is_stored` says that it is for the index, not for a search.
+    fn key(self, span: &ModelSpan, is_stored: bool) -> Option<u64> {
+        let call = &span.call;
+        let alike = (call.has_failed, call.usage.count(TokenKind::Input));
+        let hasher = &mut Xxh3Default::new();
+        (self, &call.service).hash(hasher);
+        match self {
+            Evidence::ResponseId => span.response?.hash(hasher),
+            Evidence::Parent | Evidence::Child => {
+                let ids = span.ids?;
+                let is_parent = (self == Evidence::Parent) != is_stored;
+                let parent = if is_parent { ids.span } else { span.parent };
+                (ids.trace, (parent != [0; 8]).then_some(parent)?, call.has_failed).hash(hasher);
+            }
+            Evidence::Trace => (span.ids?.trace, alike).hash(hasher),
+            Evidence::Resource => (span.resource, alike).hash(hasher),
+        }
+        Some(hasher.finish())
+    }
+
+    /// Checks what the key does not cover.
+    fn holds(self, one: &ModelCall, other: &ModelCall) -> bool {
+        let inputs = [one, other].map(|call| call.usage.count(TokenKind::Input));
+        match self {
+            Evidence::ResponseId => true,
+            Evidence::Parent | Evidence::Child => {
+                inputs[0] == inputs[1]
+                    || inputs.contains(&0)
+                    || one.end_ns.abs_diff(other.end_ns) < SAME_END_NS
+            }
+            Evidence::Trace => are_alike(one, other),
+            Evidence::Resource => {
+                are_alike(one, other) && (inputs[0] > 0 || provider(one) == provider(other))
+            }
+        }
+    }
+}
+
+/// Whether nothing that both report tells two calls apart. OpenLLMetry can count one output token
+/// too many. Libraries differ in what they call the model, so equal output counts for more.
+fn are_alike(one: &ModelCall, other: &ModelCall) -> bool {
+    let both =
+        |kind: TokenKind| one.usage.tokens[kind as usize].zip(other.usage.tokens[kind as usize]);
+    let models =
+        [one, other].map(|of| of.labels.get(ModelLabel::REQUEST_MODEL).unwrap_or_default());
+    let is_same_cache = |kind| both(kind).is_none_or(|(one, other)| one == other);
+    let is_same_response = match both(TokenKind::Output) {
+        Some((one @ 1.., other @ 1..)) => one.abs_diff(other) <= 1,
+        _ => models[0].contains(models[1]) || models[1].contains(models[0]),
+    };
+    is_same_response && is_same_cache(TokenKind::CacheRead) && is_same_cache(TokenKind::CacheWrite)
+}
+
+/// The AI SDK adds the name of the API to it, as in `openai.chat`.
+fn provider(call: &ModelCall) -> Option<&str> {
+    call.labels.get(ModelLabel::PROVIDER)?.split('.').next()
+}
