@@ -1,45 +1,43 @@
-# Turns the tokens of calls to language models into cost. Enter your own models and prices, and load the file:
+# Alerts on the cost of language models. Enter your own budget, and load the file:
 #
 #   tributary ctl rule apply llm-cost.yml
 #
-# docs/guides/language-models.md explains the metrics.
+# The cost comes from the tenant's price list. docs/guides/language-models.md explains the prices and the metrics.
 groups:
   - name: llm-cost
     interval: 1m
     rules:
-      # The price of a million tokens. These are the models of the demo.
-      - {record: "llm:price:dollars", expr: 0.20, labels: {gen_ai_request_model: small-model, token_type: input}}
-      - {record: "llm:price:dollars", expr: 0.02, labels: {gen_ai_request_model: small-model, token_type: cached}}
-      - {record: "llm:price:dollars", expr: 0.80, labels: {gen_ai_request_model: small-model, token_type: output}}
-      - {record: "llm:price:dollars", expr: 3.00, labels: {gen_ai_request_model: large-model, token_type: input}}
-      - {record: "llm:price:dollars", expr: 0.30, labels: {gen_ai_request_model: large-model, token_type: cached}}
-      - {record: "llm:price:dollars", expr: 15.0, labels: {gen_ai_request_model: large-model, token_type: output}}
-
-      - record: llm:tokens:rate5m
-        labels: {token_type: cached}
-        expr: sum by (service_name, gen_ai_request_model) (rate(llm_traces_span_metrics_cached_tokens_total[5m]))
-      # The input includes the cached tokens, which have their own price.
-      - record: llm:tokens:rate5m
-        labels: {token_type: input}
-        expr: |
-          sum by (service_name, gen_ai_request_model) (
-            rate(llm_traces_span_metrics_input_tokens_total[5m])
-            or label_replace(-rate(llm_traces_span_metrics_cached_tokens_total[5m]), "part", "cached", "", "")
-          )
-      # The output includes the reasoning tokens, which have the same price.
-      - record: llm:tokens:rate5m
-        labels: {token_type: output}
-        expr: sum by (service_name, gen_ai_request_model) (rate(llm_traces_span_metrics_output_tokens_total[5m]))
-
+      # A recorded value keeps the price that it was computed with. The alerts below read the counter, so that a
+      # corrected price also applies to the past.
       - record: llm:cost:dollars_per_hour
-        expr: |
-          3600 / 1e6 * sum by (service_name, gen_ai_request_model) (
-            llm:tokens:rate5m * on (gen_ai_request_model, token_type) group_left llm:price:dollars
-          )
+        expr: 3600 * sum by (service_name, gen_ai_request_model) (rate(llm_traces_span_metrics_model_cost_dollars_total[5m]))
 
       - alert: ModelHasNoPrice
-        expr: sum by (gen_ai_request_model) (llm:tokens:rate5m) > 0 unless on (gen_ai_request_model) llm:price:dollars
+        expr: sum by (gen_ai_request_model) (increase(llm_traces_span_metrics_model_unpriced_tokens_total[1h])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The cost of {{ $labels.gen_ai_request_model }} is not counted, because llm-cost.yml has no price for it.
+          summary: Tokens of {{ $labels.gen_ai_request_model }} have no price, so the cost and the budget do not include them.
+          description: Run `tributary ctl price import`, or add the model to `metrics.prices` in the tenant's file.
+
+  # These rules read up to 30 days of data, so they run less often.
+  - name: llm-budget
+    interval: 5m
+    rules:
+      # The budget for 30 days.
+      - record: llm:budget:dollars
+        expr: 1000
+
+      - alert: ModelBudgetExceeded
+        expr: sum(increase(llm_traces_span_metrics_model_cost_dollars_total[30d])) > on () llm:budget:dollars
+        labels: {severity: critical}
+        annotations:
+          summary: Language models have cost {{ $value | printf "%.0f" }} dollars in the last 30 days, which exceeds the budget.
+
+      # With less than 7 days of data, this forecast is too low.
+      - alert: ModelBudgetAtRisk
+        expr: 30 / 7 * sum(increase(llm_traces_span_metrics_model_cost_dollars_total[7d])) > on () llm:budget:dollars
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: At the rate of the last 7 days, language models will cost {{ $value | printf "%.0f" }} dollars in 30 days, which exceeds the budget.

@@ -26,6 +26,7 @@ pub fn routes() -> Routes {
     Routes::default()
         .route(Methods::Get, "/", None, page, "Web UI: the overview.")
         .route(Methods::Get, "/service", None, page, "Web UI: one service.")
+        .route(Methods::Get, "/models", None, page, "Web UI: calls, tokens and cost of language models.")
         .route(Methods::Get, "/incidents", None, page, "Web UI: the list of incidents.")
         .route(Methods::Get, "/incident", None, page, "Web UI: one incident.")
         .route(Methods::Get, "/map", None, page, "Web UI: the map of services.")

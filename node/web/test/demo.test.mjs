@@ -65,10 +65,10 @@ test("the keyboard alone leads to a trace", async () => {
   await assertOpensTrace(() => page.keyboard.press("Enter"));
 });
 
-test("the start page has the tokens of each model, and marks sampled services", async () => {
+test("the start page has the cost and tokens of each model, and marks sampled services", async () => {
   await open();
   const row = page.getByRole("group", { name: "Calls and tokens by model" }).getByRole("row", { name: /small-model/ });
-  assert.match(await row.innerText(), /\d\s+ms[^]*\dk/);
+  assert.match(await row.innerText(), /\$\d[^]*\dk[^]*\d\s+ms/);
   const marked = page.locator(".services tbody tr", { hasText: "≈" });
   assert.deepEqual(await marked.locator("th").allInnerTexts(), ["catalog"]);
 });
@@ -148,6 +148,7 @@ for (const [view, path, selector] of [
   ["service", "service?name=payment", "a.graph-point"],
   ["incident", `incident?id=${incident.id}`, "a.graph-point"],
   ["map", "map", ".map-node.root"],
+  ["models", "models", ".usage-graphs canvas"],
   ["alerts", "alerts", ".card"],
   ["query", `query${search({ "g0.expr": RATE, "g1.expr": "up" })}`, ".cm-content"],
   ["cardinality", "cardinality", "tbody a"],

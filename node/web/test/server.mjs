@@ -52,23 +52,28 @@ export async function startNode(role, config, flags, variables = {}) {
   throw new Error(`The server does not start:\n${log}`);
 }
 
-/** Sends one failed span for each time. Their resource has the further attributes. */
-export async function sendSpans(server, service, name, endsMs, attributes = {}) {
+/** Sends one failed span for each time. Their resource has `attributes`, and each span has `spanAttributes`. */
+export async function sendSpans(server, service, name, endsMs, attributes = {}, spanAttributes = {}) {
   const spans = endsMs.map((endMs) => ({
     traceId: randomBytes(16).toString("hex"),
     spanId: randomBytes(8).toString("hex"),
     name,
     kind: 2,
     status: { code: 2 },
+    attributes: toKeyValues(spanAttributes),
     startTimeUnixNano: `${endMs - 120}000000`,
     endTimeUnixNano: `${endMs}000000`,
   }));
-  const pairs = Object.entries({ "service.name": service, ...attributes });
-  const resource = { attributes: pairs.map(([key, stringValue]) => ({ key, value: { stringValue } })) };
+  const resource = { attributes: toKeyValues({ "service.name": service, ...attributes }) };
   const body = JSON.stringify({ resourceSpans: [{ resource, scopeSpans: [{ spans }] }] });
   const headers = { "Content-Type": "application/json", ...server.headers };
   const reply = await fetch(server.otlpUrl, { method: "POST", headers, body });
   if (!reply.ok) throw new Error(await reply.text());
+}
+
+function toKeyValues(attributes) {
+  const toValue = (value) => (typeof value === "number" ? { intValue: value } : { stringValue: value });
+  return Object.entries(attributes).map(([key, value]) => ({ key, value: toValue(value) }));
 }
 
 export async function until(description, condition) {

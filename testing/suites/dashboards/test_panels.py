@@ -36,7 +36,9 @@ def test_dashboards_compile_as_grafanas_types(tmp_path):
 def core(directory):
     with local_cluster(directory, 3, 2, "--demo", config={"store": {"shards": 4}}) as (core, *_):
         # The metrics of a tenant's limits exist only if it has some.
-        tenant = {"name": "default", "limits": {"label_sets": 10000, "spans_per_second": 10000}}
+        limits = {"label_sets": 10000, "spans_per_second": 10000}
+        prices = [{"model": "large-model", "input": 3, "output": 15}]
+        tenant = {"name": "default", "limits": limits, "metrics": {"prices": prices}}
         core.ctl("status", "--wait")
         core.ctl("tenant", "apply", write_file(directory, "tenant.yaml", tenant))
         yield core

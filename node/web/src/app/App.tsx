@@ -13,6 +13,7 @@ import { parameters, view } from "../core/url";
 import { IncidentView } from "../incidents/IncidentView";
 import { IncidentsView } from "../incidents/IncidentsView";
 import { MapView } from "../map/MapView";
+import { ModelsView } from "../models/ModelsView";
 import { QueryView } from "../query/QueryView";
 import { ServiceView } from "../service/ServiceView";
 import { StartView } from "../start/StartView";
@@ -27,6 +28,7 @@ const VIEWS: Record<string, [title: string, FunctionComponent]> = {
   incidents: ["Incidents", IncidentsView],
   incident: ["Incident", IncidentView],
   map: ["Map", MapView],
+  models: ["Models", ModelsView],
   alerts: ["Alerts", AlertsView],
   query: ["Query", QueryView],
   graph: ["Query", QueryView],

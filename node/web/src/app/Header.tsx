@@ -12,6 +12,7 @@ const TABS = {
   Services: ["", "service"],
   Incidents: ["incidents", "incident"],
   Map: ["map"],
+  Models: ["models"],
   Alerts: ["alerts"],
   Query: ["query", "graph"],
   Cardinality: ["cardinality"],

@@ -7,6 +7,7 @@ export type Format = (value: number) => string;
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const threeDigits = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const twoDigits = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
+const twoDecimals = new Intl.NumberFormat("en", { minimumFractionDigits: 2, maximumFractionDigits: 2 });
 const MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ");
 
 const withUnit = (text: string, unit: string) => `${text}\u00a0${unit}`;
@@ -37,6 +38,15 @@ export function percent(share: number): string {
 export function millis(ms: number): string {
   if (!Number.isFinite(ms)) return "–";
   return ms < SECOND ? withUnit(number(ms), "ms") : withUnit(number(ms / SECOND), "s");
+}
+
+/** "$1,234", "$12.30" or "$0.0012". A small cost is never rounded to zero. */
+export function dollars(value: number): string {
+  if (!Number.isFinite(value)) return "–";
+  const size = Math.abs(value);
+  const sign = value < 0 ? "−" : "";
+  if (size >= 1000) return `${sign}$${count(size)}`;
+  return `${sign}$${(size >= 0.0995 ? twoDecimals : twoDigits).format(size)}`;
 }
 
 export function bytes(value: number): string {

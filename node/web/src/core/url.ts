@@ -15,6 +15,7 @@ const VIEWS = [
   "incidents",
   "incident",
   "map",
+  "models",
   "alerts",
   "query",
   "graph",

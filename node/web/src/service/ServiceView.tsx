@@ -6,6 +6,7 @@ import type { Service } from "../core/responses";
 import { isLive } from "../core/time";
 import { parameters } from "../core/url";
 import { IncidentList } from "../incidents/IncidentList";
+import { ModelsCard } from "../models/ModelsCard";
 import { describeChange, ongoingFirst, toneOf } from "../start/changes";
 import { describeSampling, useOverview } from "../start/services";
 import { Card, Problem } from "../ui/Card";
@@ -14,7 +15,6 @@ import { DependencyOperations } from "./DependencyOperations";
 import { Graphs } from "./Graphs";
 import { Instances } from "./Instances";
 import { LogsLink } from "./LogsLink";
-import { Models } from "./Models";
 import { Neighbours } from "./Neighbours";
 import { Operations } from "./Operations";
 import { Regions } from "./Regions";
@@ -58,7 +58,7 @@ export function ServiceView() {
         <Regions scope={scope} offset={offset} suggested={causes.data?.causes[0]?.kind} />
       )}
       {/* Tokens and instances lack the labels by which the graphs are filtered. */}
-      {scope && <Models matchers={[...serviceMatchers(service), ...selectedMatchers()]} regions={scope.regions} />}
+      {scope && <ModelsCard matchers={[...serviceMatchers(service), ...selectedMatchers()]} regions={scope.regions} />}
       <Instances matchers={[...requestMatchers(service), ...selectedMatchers()]} />
       {otherAlerts.length > 0 && (
         <Card title="Firing">

@@ -110,8 +110,8 @@ export const inMillis = (query: string) =>
 
 export const onlyFailed = (matchers: string[]) => [...matchers, ...equal({ [settings.names.status]: FAILED })];
 
-/** The names of the calls and the latency in the instance or the dependency metrics. */
-export function metricsOf(family: "instance" | "dependency") {
+/** The names of the calls and the latency in another family of metrics. */
+export function metricsOf(family: "instance" | "dependency" | "model" | "model_first_token" | "model_output_token") {
   const { prefix, calls, latency } = settings.names;
   const rename = (name: string) => `${prefix}${family}_${name.startsWith(prefix) ? name.slice(prefix.length) : name}`;
   return { calls: rename(calls), latency: rename(latency) };

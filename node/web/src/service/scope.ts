@@ -19,6 +19,9 @@ export interface Scope {
 
 export const VERSION = "service_version";
 export const MODEL = "gen_ai_request_model";
+export const RESPONSE_MODEL = "gen_ai_response_model";
+export const PROVIDER = "gen_ai_provider_name";
+export const TOKEN_TYPE = "token_type";
 const PREFIX = "is.";
 const MANY_OPERATIONS = 30;
 
@@ -67,14 +70,19 @@ export function useScope(service: string): { scope?: Scope; error?: Error } {
 
 /** The everyday word for a label. */
 export function labelTitle(label: string): string {
-  const { spanName, kind, status } = settings.names;
+  const { service, spanName, kind, status } = settings.names;
   return (
     new Map([
+      [service, "service"],
       [spanName, "operation"],
       [kind, "kind"],
       [status, "status"],
       [VERSION, "version"],
       [MODEL, "model"],
+      [RESPONSE_MODEL, "response model"],
+      [PROVIDER, "provider"],
+      ["gen_ai_operation_name", "model operation"],
+      [TOKEN_TYPE, "token type"],
       ["deployment_environment_name", "environment"],
       ["deployment_environment", "environment"],
       ["service_namespace", "namespace"],

@@ -10,7 +10,7 @@ import { FirstMinutes } from "../first-minutes/FirstMinutes";
 import { IncidentList } from "../incidents/IncidentList";
 import { describeMissingData, describeUnexamined } from "../incidents/examination";
 import { useIncidents } from "../incidents/incidents";
-import { Models } from "../service/Models";
+import { ModelsCard } from "../models/ModelsCard";
 import { Card, Problem, Warnings } from "../ui/Card";
 import { useRejections } from "./rejections";
 import { ServiceTable } from "./ServiceTable";
@@ -67,7 +67,7 @@ export function StartView() {
         <ServiceTable overview={overview} alerts={firing} budgets={budgets.data?.budgets ?? []} isStale={isStale} />
       )}
       {overview && !isEmpty && (
-        <Models matchers={selectedMatchers()} regions={region.value === undefined ? undefined : [region.value]} />
+        <ModelsCard matchers={selectedMatchers()} regions={region.value === undefined ? undefined : [region.value]} />
       )}
       {isFirstUse ? <FirstMinutes /> : isEmpty && <p class="message">There are no spans in this range.</p>}
     </>

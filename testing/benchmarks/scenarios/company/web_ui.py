@@ -105,14 +105,15 @@ class Service(Page):
             f"{self.rate('latency_sum')} / {self.rate('latency_count')}",
             self.rate("calls_total", "service_version"),
         ]
-        models = self.increase("calls_total", f'{self.of_service}, gen_ai_request_model!=""', "gen_ai_request_model")
+        model_calls = self.increase("model_calls_total", self.of_service, "gen_ai_request_model")
+        tokens = self.increase("input_tokens_total", self.of_service, "gen_ai_request_model")
         together(
             *(partial(self.chart, query) for query in lines),
             partial(
                 self.get, "heatmap", match=f"{{{self.of_requests}}}", start=self.start, end=self.end, step=self.step
             ),
             partial(self.load_exemplars, len(operations) == MANY_OPERATIONS),
-            partial(self.instant, f"{models} > 0"),
+            partial(self.instant, f"{model_calls} > 0 or 0 * ({tokens} > 0)"),
         )
 
     def main_lines(self):

@@ -77,14 +77,25 @@ def test_a_tenant_defines_sums_and_sampling_rates(server):
     assert {f"{PREFIX}upload_bytes_total", f"{PREFIX}instance_latency_bucket"} <= set(names)
 
 
-def test_the_example_rules_turn_tokens_into_cost(server):
+def test_the_example_rules_alert_on_the_budget_and_on_missing_prices(server):
+    """At $2 a minute, the forecast exceeds the budget of $1,000 after 2 hours, and the spend after 8 hours 20."""
     labels = '{service_name="chat", gen_ai_request_model="large-model"}'
-    each_minute = {"input": 1_000_000, "cached": 400_000, "output": 100_000}
     inputs = [
-        {"series": f"{PREFIX}{kind}_tokens_total{labels}", "values": f"0+{n}x20"} for kind, n in each_minute.items()
+        {"series": f"{PREFIX}model_cost_dollars_total{labels}", "values": "0+2x540"},
+        {"series": f'{PREFIX}model_unpriced_tokens_total{{gen_ai_request_model="new-model"}}', "values": "0+100x540"},
     ]
-    expected = [{"labels": labels, "value": 60 * (0.6 * 3 + 0.4 * 0.3 + 0.1 * 15)}]
-    check = {"expr": "round(llm:cost:dollars_per_hour, 0.1)", "eval_time": "10m", "exp_samples": expected}
-    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
+
+    def firing(at, *names):
+        samples = [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in names]
+        return {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": at, "exp_samples": samples}
+
+    hourly = [{"labels": labels, "value": 120}]
+    checks = [
+        {"expr": "round(llm:cost:dollars_per_hour, 0.1)", "eval_time": "10m", "exp_samples": hourly},
+        firing("1h", "ModelHasNoPrice"),
+        firing("4h", "ModelHasNoPrice", "ModelBudgetAtRisk"),
+        firing("9h", "ModelHasNoPrice", "ModelBudgetAtRisk", "ModelBudgetExceeded"),
+    ]
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": checks}
     file = {"rule_files": [ROOT / "deploy/rules/llm-cost.yml"], "tests": [test]}
     server.ctl_text("rule", "test", write_file(server.directory, "cost_test.yml", file))

@@ -12,7 +12,7 @@ from testing.harness.waiting import eventually
 
 MINUTE, HOUR = 60, 3600
 VIEWS = "/", "/service?name=shop", "/map", "/alerts", "/query?g0.expr=up", "/graph?g0.expr=up", "/cluster"
-VIEWS += "/incidents", "/incident?id=a", "/cardinality", "/audit"
+VIEWS += "/incidents", "/incident?id=a", "/models", "/cardinality", "/audit"
 ASSETS = {
     "page.js": "text/javascript",
     "editor.js": "text/javascript",
