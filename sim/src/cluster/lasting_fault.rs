@@ -32,6 +32,7 @@ pub(crate) enum LastingFault {
 }
 
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::enum_variant_names, reason = "each says where the links lead")]
 pub(crate) enum Links {
     ToOneCore,
     ToAllCores,
@@ -103,7 +104,7 @@ impl LastingFault {
             },
             LastingFault::WrongClock { offset_ms } => setup.clock.step_to(offset_ms),
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

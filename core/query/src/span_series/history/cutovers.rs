@@ -86,7 +86,7 @@ impl SpanSeries {
         found.extend(self.search(tenant, &without_spans, ending_now(2, 2)).await?);
 
         let boundaries = self.boundaries(selection).await?;
-        for level in 1..STEPS_MS.len() {
+        for (level, step_ms) in STEPS_MS.into_iter().enumerate().skip(1) {
             let mut by_period = BTreeMap::<Period, Vec<&str>>::new();
             for (service, period) in found.iter().filter(|(_, of)| of.level == level - 1) {
                 by_period.entry(*period).or_default().push(service);
@@ -95,9 +95,7 @@ impl SpanSeries {
                 let start_ms = period.start_ms;
                 let end_ms = period.end_ms();
                 let matters = start_ms <= selection.end && selection.start < end_ms;
-                if matters
-                    && boundaries.width_at(end_ms) <= STEPS_MS[level].max(boundaries.window_ms)
-                {
+                if matters && boundaries.width_at(end_ms) <= step_ms.max(boundaries.window_ms) {
                     let steps = (Period { start_ms, level }, end_ms);
                     found.extend(self.search(tenant, &services, steps).await?);
                 }
