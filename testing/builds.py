@@ -92,7 +92,7 @@ BUILDS = {
     "generator": Build(optimised("tributary-bench"), "TRIBUTARY_BENCH_BIN", 1),
     "company-history": Build(optimised("company-history"), "TRIBUTARY_HISTORY_BIN", 1, 1),
     "light-edges": Build(optimised("light-edges"), "TRIBUTARY_LIGHT_EDGES_BIN", 1, 1),
-    **{name: Build(optimised(name), None, 1, 1) for name in ("hot-path", "store-bytes", "false-alarms")},
+    **{name: Build(optimised(name), None, 1, 1) for name in ("hot-path", "store-bytes", "false-alarms", "root-causes")},
     "fuzz": Build(fuzz_targets, "TRIBUTARY_FUZZ_DIR", 15, 6),
     "tests": Build(made("test-binaries", "debug"), None, 8, 2),
     "sim": Build(made("sim-binary", "sim/debug/tributary-sim"), None, 8, 2),

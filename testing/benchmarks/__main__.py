@@ -38,6 +38,7 @@ NAMES = (
 IN_RUST = {
     "hot-path": "Decoding and counting spans on one thread, without a network.",
     "store-bytes": "Bytes on disk of the store alone, by kind of file.",
+    "root-causes": "The roots that are named for 60 recorded faults in quiet and wide systems.",
     "false-alarms": "Incidents that are found in two weeks of a healthy company.",
 }
 
