@@ -422,19 +422,16 @@ impl fmt::Display for Cause {
         }
         match self.kind {
             ChangeKind::Failures | ChangeKind::Slow if self.earlier_requests == 0.0 => {
-                write!(
-                    f,
-                    "{count} of {requests} requests, before there were none with these labels"
-                )
+                write!(f, "{count} of {requests} requests. Earlier, none had these labels")
             }
             ChangeKind::Failures | ChangeKind::Slow => {
                 write!(
                     f,
-                    "{count} of {requests} requests, before {earlier_count} of {earlier_requests}"
+                    "{count} of {requests} requests, compared with {earlier_count} of {earlier_requests}"
                 )
             }
             ChangeKind::Traffic | ChangeKind::Stopped => {
-                write!(f, "{requests} requests, before {earlier_requests}")
+                write!(f, "{requests} requests, compared with {earlier_requests}")
             }
         }
     }

@@ -36,11 +36,11 @@ fn failures_are_named_by_the_labels_that_hold_them() {
     };
     assert_eq!(
         of(table("2", injected)).unwrap(),
-        r#"99 % of the additional failures: region="eu", span_name="Charge", version="2", http_status_code="503": 412 of 3,120 requests, before 6 of 3,000"#
+        r#"99 % of the additional failures: region="eu", span_name="Charge", version="2", http_status_code="503": 412 of 3,120 requests, compared with 6 of 3,000"#
     );
     assert_eq!(
         of(table("1", |_, _| (3000, 200))).unwrap(),
-        r#"No label explains the additional failures, which have http_status_code="503": 1,200 of 18,000 requests, before 36 of 18,000"#
+        r#"No label explains the additional failures, which have http_status_code="503": 1,200 of 18,000 requests, compared with 36 of 18,000"#
     );
     assert_eq!(of(table("2", |_, _| (9000, 22))), None);
 }
@@ -92,10 +92,10 @@ fn a_new_version_does_not_explain_traffic_but_a_region_does() {
     let of = |now| answer(ChangeKind::Traffic, &now).unwrap();
     assert_eq!(
         of(table("2", |_, _| (9000, 0))),
-        "No label explains the additional requests: 54,000 requests, before 18,000"
+        "No label explains the additional requests: 54,000 requests, compared with 18,000"
     );
     assert_eq!(
         of(table("2", |_, region| (if region == "us" { 10 } else { 3000 }, 0))),
-        r#"100 % of the missing requests: region="us", version="1": 30 requests, before 9,000"#
+        r#"100 % of the missing requests: region="us", version="1": 30 requests, compared with 9,000"#
     );
 }

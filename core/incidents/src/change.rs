@@ -17,6 +17,8 @@ const MAX_CALM_MS: f64 = 30.0 * 60_000.0;
 const MISSED_EVENTS: f64 = 10.0;
 /// The log-likelihood ratio from which on fewer failures than before are still too many.
 const STILL_FAILING_SCORE: f64 = 4.0;
+/// A change that raises the geometric mean by less than this factor is one of the tail.
+const CLEAR_SHIFT: f64 = 1.2;
 
 /// Failures are worth an incident once they are this many, and as many as all requests of so many
 /// seconds.
@@ -25,15 +27,18 @@ const OUTAGE_SECONDS: f64 = 10.0;
 /// A small share of failures wanders a lot, so it has to rise by this much or by this factor.
 const LEAST_ADDED_FAILED_SHARE: f64 = 0.02;
 const FAR_MORE_FAILURES: f64 = 10.0;
-/// Latency is worth one once it has added this much time, and has lasted for so many seconds. It
-/// takes less if it has added as much as all requests of these seconds usually take.
-const LEAST_ADDED_TIME_MS: f64 = 5_000.0;
+/// Latency is worth one once it has lasted for so many seconds. It takes less if it has added as
+/// much time as all requests of these seconds usually take.
 const SLOW_SECONDS: f64 = 300.0;
-/// It also has to add a second in each minute, and to have this many requests or this much added
-/// time. Otherwise it may be the cold starts of a service that is rarely used.
-const LEAST_ADDED_TIME_SHARE: f64 = 1.0 / 60.0;
-const LEAST_SLOW_REQUESTS: f64 = 20.0;
-const MUCH_ADDED_TIME_MS: f64 = 60_000.0;
+/// It also has to be large or steady, which the cold starts of a deployment are not. A large change
+/// adds this much time, and a second in each minute. It has this many requests, of which one that
+/// takes 100 times as long counts twice, or it adds a huge time.
+const LARGE_ADDED_MS: f64 = 5_000.0;
+const LARGE_ADDED_SHARE: f64 = 1.0 / 60.0;
+const LARGE_REQUESTS: f64 = 20.0;
+const HUGE_ADDED_MS: f64 = 60_000.0;
+/// A steady change has this many slower requests.
+const STEADY_REQUESTS: f64 = 13.0;
 /// Less traffic is worth one once so many requests are missing, and so many in each second. Rarer
 /// requests also end when their few users go home.
 const LEAST_MISSING: f64 = 50.0;
@@ -145,7 +150,13 @@ impl Change {
                     || compared.failures_exceed(LEAST_FACTOR) >= STILL_FAILING_SCORE
             }
             ChangeKind::Slow => {
+                // An outlier raises the mean of its step, but hardly the geometric mean.
+                let factor =
+                    |of: Totals| of.geometric_mean_ms() / self.totals.usual.geometric_mean_ms();
+                let of_change = factor(self.totals.now);
                 now > halfway.min((LEAST_FACTOR * usual).max(usual + LEAST_ADDED_MS))
+                    && (of_change < CLEAR_SHIFT
+                        || factor(totals) >= of_change.min(LEAST_FACTOR).sqrt())
             }
             // The usual traffic may be much lower by the time that the change ends.
             ChangeKind::Traffic | ChangeKind::Stopped => {
@@ -194,10 +205,14 @@ impl Change {
             }
             ChangeKind::Slow => {
                 let usual_time_ms = SLOW_SECONDS * now.per_second() * usual.mean_ms();
-                totals.added_ms()
-                    >= LEAST_ADDED_TIME_MS.max(LEAST_ADDED_TIME_SHARE * now.duration_ms)
-                    && (now.requests >= LEAST_SLOW_REQUESTS
-                        || totals.added_ms() >= MUCH_ADDED_TIME_MS)
+                let slower = totals.slower_requests();
+                let factor = now.geometric_mean_ms() / usual.geometric_mean_ms();
+                let is_large = totals.added_ms()
+                    >= LARGE_ADDED_MS.max(LARGE_ADDED_SHARE * now.duration_ms)
+                    && (now.requests.max(slower * factor.log10()) >= LARGE_REQUESTS
+                        || totals.added_ms() >= HUGE_ADDED_MS);
+                let is_steady = totals.is_steady() && slower >= STEADY_REQUESTS;
+                (is_large || is_steady)
                     && (totals.added_ms() >= usual_time_ms
                         || now.duration_ms >= 1000.0 * SLOW_SECONDS)
                     && totals.is_slower()

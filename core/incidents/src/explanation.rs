@@ -1,6 +1,8 @@
 //! Explains the changes in one service: the incidents that affect it, and the labels that account
 //! for each change of its requests.
 
+use std::cmp::Reverse;
+
 use futures::future::{BoxFuture, try_join};
 use serde::Serialize;
 use tributary_model::Family;
@@ -55,7 +57,7 @@ pub fn explain<'a>(
         .await?;
         let steps = sum_by_step(reader, &series, timeline.steps());
         let all: Totals = steps.iter().copied().sum();
-        let records = selected(records, reader, service, period);
+        let mut records = selected(records, reader, service, period);
         let mut causes = Vec::<Cause>::new();
         if let Some(service) = service {
             let questions = match offset_ms.filter(|_| given_offset_ms.is_some()) {
@@ -77,7 +79,12 @@ pub fn explain<'a>(
                 }
             }
         }
-        let incidents = records.iter().map(|record| record.incident.clone()).collect();
+        let mut incidents = Vec::from_iter(records.iter().map(|record| record.incident.clone()));
+        if let Some(service) = service.filter(|_| named.is_none()) {
+            let order = |of: &&Record| (!of.is_ongoing(), Reverse(of.weight_in(service) as u64));
+            records.sort_by_key(order);
+            incidents = records.iter().map(|record| record.for_service(service)).collect();
+        }
         Ok(Explanation { offset: offset_ms, requests: all.requests, incidents, causes })
     })
 }

@@ -1,11 +1,11 @@
 //! The sums of some requests or calls, and the tests that compare two such sums.
 
 use std::iter::Sum;
-use std::ops::{Add, AddAssign, Sub};
+use std::ops::{Add, AddAssign, RangeInclusive, Sub};
 
 use crate::statistics::Share;
 
-/// A change by less than this factor is never reported.
+/// A change by less than this factor is not reported, unless `SMALL_FACTORS` apply.
 pub(crate) const LEAST_FACTOR: f64 = 2.0;
 /// Requests are not slower while each takes less than this much longer.
 pub(crate) const LEAST_ADDED_MS: f64 = 10.0;
@@ -18,10 +18,17 @@ pub(crate) const LEAST_SCORE: f64 = 12.0;
 const LEAST_DEVIATIONS: f64 = 5.0;
 /// The factor that a latency has to exceed beyond chance.
 const CERTAIN_FACTOR: f64 = 1.5;
+/// The least and the certain factor of a steady change in latency.
+const SMALL_FACTORS: (f64, f64) = (1.6, 1.2);
+/// The time after which the usual is well known, and the lengths of a steady change.
+const KNOWN_AFTER_MS: f64 = 10.0 * 60_000.0;
+const STEADY_MINUTES: RangeInclusive<f64> = 4.0..=16.0;
 /// The factor by which the mean has to rise together with the geometric mean.
 const MEAN_WITH_GEOMETRIC: f64 = 1.2;
 /// The number of requests among which added time has to be spread, so that outliers are no change.
 const LEAST_SLOW_REQUESTS: f64 = 8.0;
+/// The same for the geometric mean, which outliers move less.
+const LEAST_SHIFTED_REQUESTS: f64 = 5.0;
 
 /// All fields add up over steps, regions and addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -181,8 +188,11 @@ impl Compared {
         let Compared { now, usual } = self;
         let seen = if usual.failures > 0.0 { usual.seen_share_of_failures() } else { 1.0 }
             .min(now.seen_share_of_failures());
-        let [now, usual] = [now, usual].map(|of| Share { count: of.failures, of: of.requests });
-        seen * now.exceeds(usual, factor)
+        let failed = |of: Totals| Share { count: of.failures, of: of.requests };
+        let succeeded = |of: Totals| Share { count: of.requests - of.failures, of: of.requests };
+        // If most requests fail, the missing successes are evidence too.
+        seen * (failed(now).exceeds(failed(usual), factor)
+            + succeeded(usual).exceeds(succeeded(now), factor.max(LEAST_FACTOR)))
     }
 
     pub(crate) fn fails_more(self) -> bool {
@@ -193,7 +203,27 @@ impl Compared {
         self.has_higher_mean() || self.has_higher_geometric_mean()
     }
 
-    pub(crate) fn has_higher_mean(self) -> bool {
+    /// Estimates how many of the spans are slower than usual. If all are, their logarithms only
+    /// shift. The fewer they are, the more the logarithms also spread.
+    pub(crate) fn slower_requests(self) -> f64 {
+        let Compared { now, usual } = self;
+        let shift = (now.geometric_mean_ms() / usual.geometric_mean_ms()).ln().max(0.0).powi(2);
+        let spread = (now.variance_of_logarithms() - usual.variance_of_logarithms()).max(0.0);
+        now.seen * shift / (shift + spread).max(f64::MIN_POSITIVE)
+    }
+
+    /// Whether a small change can be judged: it has lasted for some minutes, with a request in each,
+    /// and the usual is well known, recent, and had a similar load.
+    pub(crate) fn is_steady(self) -> bool {
+        let Compared { now, usual } = self;
+        let minutes = now.duration_ms / 60_000.0;
+        STEADY_MINUTES.contains(&minutes)
+            && now.seen >= minutes
+            && usual.duration_ms >= KNOWN_AFTER_MS
+            && now.per_second() < LEAST_FACTOR * usual.per_second()
+    }
+
+    fn has_higher_mean(self) -> bool {
         let Compared { now, usual } = self;
         let factor = now.mean_ms() / usual.mean_ms();
         // If a few requests take nearly all the time, this is their number.
@@ -206,17 +236,24 @@ impl Compared {
             && factor - CERTAIN_FACTOR >= LEAST_DEVIATIONS * deviation
     }
 
-    /// This sees the fast requests of a service whose mean is that of a few slow ones.
-    pub(crate) fn has_higher_geometric_mean(self) -> bool {
+    /// This is not blinded by a long tail. It also sees the fast requests of a service whose mean is
+    /// that of a few slow ones.
+    fn has_higher_geometric_mean(self) -> bool {
         let Compared { now, usual } = self;
         let factor = now.geometric_mean_ms() / usual.geometric_mean_ms();
-        let variance = usual.variance_of_logarithms().max(now.variance_of_logarithms());
+        let of_mean = now.mean_ms() / usual.mean_ms();
+        let variance = usual.variance_of_logarithms();
+        let ((least, certain), variance) = if self.is_steady() {
+            (SMALL_FACTORS, variance)
+        } else {
+            ((LEAST_FACTOR, CERTAIN_FACTOR), variance.max(now.variance_of_logarithms()))
+        };
+        let deviation = self.deviation_of_difference(variance);
         self.adds_time()
-            && factor >= LEAST_FACTOR
-            && now.mean_ms() >= MEAN_WITH_GEOMETRIC * usual.mean_ms()
-            && now.seen >= LEAST_SLOW_REQUESTS
-            && (factor / CERTAIN_FACTOR).ln()
-                >= LEAST_DEVIATIONS * self.deviation_of_difference(variance)
+            && factor.max(of_mean) >= least
+            && of_mean >= MEAN_WITH_GEOMETRIC
+            && self.slower_requests() >= LEAST_SHIFTED_REQUESTS
+            && (factor / certain).ln() >= LEAST_DEVIATIONS * deviation
     }
 
     pub(crate) fn is_busier(self) -> bool {

@@ -326,7 +326,11 @@ impl Examiner {
                 && other.change.kind == new.change.kind
                 && other.began_with(new)
         });
-        together.count() >= MASS_CHANGES || open.any(|other| other.has_root_of(new))
+        // Less traffic later on may only be the end of the job that caused the incident.
+        let may_join =
+            |other: &Symptom| new.change.kind != ChangeKind::Traffic || other.began_with(new);
+        together.count() >= MASS_CHANGES
+            || open.any(|other| other.has_root_of(new) && may_join(other))
     }
 
     async fn follow_drifts(

@@ -64,7 +64,28 @@ fn one_failure_of_three_a_new_service_and_a_job_are_not_unusual() {
 #[test]
 fn a_rarely_used_service_may_fall_silent_and_start_cold() {
     assert_eq!(changes(|minute| if minute < 20 { [2, 0, 100] } else { [0; 3] }), []);
-    assert_eq!(changes(|minute| [2, 0, if (40..44).contains(&minute) { 5000 } else { 100 }]), []);
+    assert_eq!(changes(|minute| [1, 0, if (40..44).contains(&minute) { 5000 } else { 100 }]), []);
+}
+
+#[test]
+fn eighteen_much_slower_requests_are_an_incident_at_any_pace() {
+    for (requests, minutes) in [(1, 9), (3, 3)] {
+        let percent = |minute| if (30..30 + minutes).contains(&minute) { 10_000 } else { 100 };
+        let found = changes(|minute| [requests, 0, percent(minute)]);
+        assert_eq!(found, [(Slow, 30, Some(30 + minutes))]);
+    }
+}
+
+#[test]
+fn outliers_keep_no_change_open() {
+    let mut track = Track::default();
+    for step in 0..60 {
+        let usual = Totals::of(90.0, if (40..50).contains(&step) { 1000.0 } else { 20.0 }, false);
+        let outliers = Totals::of(f64::from(step % 3 == 0), 10_000.0, false);
+        track.add_step(step * STEP_MS, usual + outliers, true, true);
+        let is_open = track.changes.iter().any(|known| known.change.is_open());
+        assert_eq!(is_open, (42..52).contains(&step), "{step}");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tributary_model::PeerKind;
 use tributary_query::Node;
 
+use crate::change::ChangeKind;
 use crate::totals::Compared;
 
 pub(crate) struct Graph {
@@ -13,6 +14,8 @@ pub(crate) struct Graph {
     calls: Vec<Call>,
     /// The indexes of the calls, sorted by the callee's name.
     by_callee: Vec<usize>,
+    /// For each callee, the milliseconds and the failures that its calls have added.
+    added_by_calls: BTreeMap<String, [f64; 2]>,
 }
 
 /// All calls from one node to another.
@@ -28,14 +31,24 @@ impl Graph {
         let (new, mut calls): (Vec<_>, Vec<_>) = calls.into_iter().partition(|(_, is_new)| *is_new);
         calls.sort_by(|a, b| a.0.caller.name.cmp(&b.0.caller.name));
         let calls = calls.into_iter().map(|(call, _)| call).collect();
-        let mut graph = Graph { services, calls, by_callee: Vec::new() };
+        let mut graph =
+            Graph { services, calls, by_callee: Vec::new(), added_by_calls: BTreeMap::new() };
         let unnamed = new.into_iter().filter_map(|(call, _)| graph.add_to_likely_callee(call));
         let unnamed = Vec::from_iter(unnamed);
         graph.calls.extend(unnamed);
         graph.calls.sort_by(|a, b| a.caller.name.cmp(&b.caller.name));
         graph.by_callee = (0..graph.calls.len()).collect();
         graph.by_callee.sort_by_key(|at| &graph.calls[*at].callee.name);
+        for Call { callee, totals, .. } in &graph.calls {
+            let [time_ms, failures] = graph.added_by_calls.entry(callee.name.clone()).or_default();
+            *time_ms += totals.added_ms().max(0.0);
+            *failures += totals.added_failures().max(0.0);
+        }
         graph
+    }
+
+    pub(super) fn added_by_calls_to(&self, callee: &str, kind: ChangeKind) -> f64 {
+        self.added_by_calls.get(callee).map_or(0.0, |of| of[usize::from(kind != ChangeKind::Slow)])
     }
 
     pub(crate) fn calls_to(&self, callee: &str) -> impl Iterator<Item = &Call> + use<'_> {
@@ -80,6 +93,11 @@ impl Call {
     pub(super) fn names(&self) -> [String; 2] {
         [self.caller.name.clone(), self.callee.name.clone()]
     }
+}
+
+/// The added milliseconds or failures.
+pub(super) fn added(totals: Compared, kind: ChangeKind) -> f64 {
+    if kind == ChangeKind::Slow { totals.added_ms() } else { totals.added_failures() }
 }
 
 /// The number of calls beyond those that the caller's requests would usually make.

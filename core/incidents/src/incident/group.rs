@@ -14,11 +14,14 @@ use crate::text::{self, percent};
 
 /// A change of the same kind continues an incident if it begins within this time after its end.
 const REOPENED_WITHIN_MS: i64 = 5 * 60_000;
-/// An incident is **widespread** if its services have no root in common, but changed together:
-/// this many of them, or fewer that have half of all requests.
+/// An incident is **widespread** if so many services are roots of changes that began together.
+/// Fewer can be faults that have only their time in common.
 const MANY_ROOTS: usize = 10;
+/// These suffice if they have nearly all requests themselves.
 const SEVERAL_ROOTS: usize = 5;
-/// These suffice in one of several regions.
+const NEARLY_ALL: f64 = 0.9;
+/// These suffice in one of several regions, if they affect half of its requests, and are no roots
+/// in the other regions.
 const FEW_ROOTS: usize = 3;
 /// Services with few requests belong to it even if their change seems to begin this much later.
 const SPREADING_MS: i64 = 15 * 60_000;
@@ -95,11 +98,20 @@ fn widespread_slices<'a: 'b, 'b>(groups: impl Iterator<Item = &'b Group<'a>>) ->
             *is_region = group.slice_names.has_regions && symptom.subject.slice.region.is_some();
         }
     }
-    slices.retain(|_, (roots, shares, is_region)| {
-        let least = if *is_region { FEW_ROOTS } else { SEVERAL_ROOTS };
-        roots.len() >= MANY_ROOTS || (roots.len() >= least && shares.values().sum::<f64>() >= 0.5)
+    let is_only_in = |slice: &Slice, root: &str| {
+        let mut others = slices
+            .iter()
+            .filter(|(other, (.., is_region))| *is_region && other.region != slice.region);
+        others.all(|(_, (roots, ..))| !roots.contains(root))
+    };
+    let widespread = slices.iter().filter(|(slice, (roots, shares, is_region))| {
+        let own = roots.iter().filter(|root| is_only_in(slice, root));
+        let of_roots = shares.iter().filter(|(target, _)| roots.contains(target.service()));
+        roots.len() >= MANY_ROOTS
+            || (roots.len() >= SEVERAL_ROOTS && of_roots.map(|of| of.1).sum::<f64>() >= NEARLY_ALL)
+            || (*is_region && shares.values().sum::<f64>() >= 0.5 && own.count() >= FEW_ROOTS)
     });
-    slices.into_keys().cloned().collect()
+    widespread.map(|(slice, _)| (*slice).clone()).collect()
 }
 
 impl<'a> Group<'a> {

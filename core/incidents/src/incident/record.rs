@@ -132,6 +132,34 @@ impl Record {
         other.is_ongoing().cmp(&self.is_ongoing()).then(weight(other).total_cmp(&weight(self)))
     }
 
+    /// The weight of its impact on a service.
+    pub(crate) fn weight_in(&self, service: &str) -> f64 {
+        self.largest_symptom_of(service).map_or(0.0, |symptom| symptom.impact().weight())
+    }
+
+    /// The incident as the answer to a question about one service. A widespread one then begins
+    /// with the root of that service's change.
+    pub(crate) fn for_service(&self, service: &str) -> Incident {
+        let mut incident = self.incident.clone();
+        if let Some(Symptom { root, sentence, .. }) = self.largest_symptom_of(service)
+            && incident.is_widespread
+            && !sentence.is_empty()
+        {
+            let name = root.service();
+            incident.text =
+                format!("{name}: {sentence} It is part of a wider incident. {}", incident.text);
+            incident.service = name.into();
+            incident.root = root.name().into();
+            incident.root_kind = root.node_kind();
+        }
+        incident
+    }
+
+    fn largest_symptom_of(&self, service: &str) -> Option<&Symptom> {
+        let own = self.symptoms.iter().filter(|of| of.subject.target.service() == service);
+        own.max_by(|a, b| a.impact().weight().total_cmp(&b.impact().weight()))
+    }
+
     /// Its changes in the selected environments and regions, the largest first.
     pub fn changes(&self, matchers: &[Matcher]) -> Vec<ChangeSummary> {
         let selected = self.symptoms.iter().filter(|of| selects(matchers, &of.subject.slice));

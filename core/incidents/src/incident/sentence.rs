@@ -30,6 +30,8 @@ pub(crate) struct Description {
     pub(super) totals: Compared,
     /// For calls, the requests of the node that is at fault, if it sends spans.
     requests: Option<Compared>,
+    /// A sentence about other candidates for the root. It may be empty.
+    pub(super) candidates: String,
 }
 
 impl SliceNames {
@@ -56,7 +58,7 @@ impl Description {
             Origin::Call(call, _) => (call.totals, graph.services.get(root.name()).copied()),
         };
         let period = Period { start_ms: change.since_ms, end_ms: change.last_ms };
-        Description { root, place, period, totals, requests }
+        Description { root, place, period, totals, requests, candidates: String::new() }
     }
 
     /// The question whose answer names the labels of the change.
@@ -67,6 +69,10 @@ impl Description {
     }
 
     pub(crate) fn sentence(&self, cause: Option<&Cause>) -> String {
+        self.change(cause) + &self.candidates
+    }
+
+    fn change(&self, cause: Option<&Cause>) -> String {
         let mut at = text::time_of_day(self.period.start_ms);
         let Compared { now, usual } = self.totals;
         let mut labels = labels(cause);
@@ -87,24 +93,26 @@ impl Description {
                 let is_geometric = is_geometric(self.totals);
                 let figure = if is_geometric { Totals::geometric_mean_ms } else { Totals::mean_ms };
                 let [before, after] = [usual, now].map(|totals| duration(figure(totals)));
-                let measure = if is_geometric { " (geometric mean)" } else { "" };
+                let measure = if is_geometric { "Geometric mean" } else { "Mean" };
                 let rest = self.location() + &labels;
-                format!("{subject} went from {before} to {after}{measure} at {at}{rest}")
+                format!("{measure} latency{subject} rose from {before} to {after} at {at}{rest}")
             }
             (_, Failures) => {
                 let outcome =
                     cause.map(|cause| &cause.outcome).filter(|outcome| !outcome.is_empty());
                 let outcome = outcome
-                    .map_or(String::new(), |outcome| format!(" ({})", text::labels([outcome])));
+                    .map_or(String::new(), |outcome| format!(", with {}", text::labels([outcome])));
                 let [share, before] = [now, usual].map(|totals| percent(totals.failed_share()));
-                let all = count(now.requests);
+                let [failed, all] = [now.failures, now.requests].map(count);
+                let noun = if self.root.target.is_service() { "requests" } else { "calls" };
                 let rest = self.location() + &labels;
                 format!(
-                    "{subject} began to fail at {at}{outcome}: {share} of {all} failed, before {before}{rest}"
+                    "Error rate{subject} rose from {before} to {share} ({failed} of {all} {noun}) at {at}{outcome}{rest}"
                 )
             }
             (Target::Service(_), Traffic) => {
-                format!("{subject} went from {usual_rate} to {rate} per second at {at}.")
+                let verb = if now.per_second() > usual.per_second() { "rose" } else { "fell" };
+                format!("Requests{place} {verb} from {usual_rate} to {rate} per second at {at}.")
             }
             (Target::Service(_), Stopped) => format!(
                 "It has served no request{place} since {at}, and usually serves {usual_rate} per second."
@@ -116,12 +124,12 @@ impl Description {
                 let per_request =
                     per_request.map_or(String::new(), |text| format!(": it makes {text}"));
                 let mut text = format!(
-                    "Its calls to {callee}{place} went from {usual_rate} to {rate} per second at {at}{per_request}."
+                    "Its calls to {callee}{place} rose from {usual_rate} to {rate} per second at {at}{per_request}."
                 );
                 if caller.is_slower() {
                     let [before, after] =
                         [caller.usual, caller.now].map(|of| duration(of.mean_ms()));
-                    text += &format!(" Its requests went from {before} to {after}.");
+                    text += &format!(" Its mean latency rose from {before} to {after}.");
                 }
                 text
             }
@@ -158,10 +166,10 @@ pub(super) fn drift(
     let since = text::date_and_time(change.since_ms);
     if root.kind == Slow {
         let [before, after] = [usual, now].map(|totals| duration(totals.mean_ms()));
-        format!("{subject} have drifted from {before} to {after} since {since}.")
+        format!("Mean latency{subject} has drifted from {before} to {after} since {since}.")
     } else {
         let [before, after] = [usual, now].map(|totals| percent(totals.failed_share()));
-        format!("{subject} have drifted from {before} to {after} of failures since {since}.")
+        format!("Error rate{subject} has drifted from {before} to {after} since {since}.")
     }
 }
 
@@ -173,17 +181,24 @@ pub(super) fn retries(graph: &Graph, call: &Call) -> Option<String> {
     Some(format!("{} retries its calls to {callee}: it makes {per_request}.", call.caller.name))
 }
 
-/// The requests or calls that have changed.
+/// A sentence about the likeliest roots with their shares, if there are several.
+pub(super) fn candidates<'a>(roots: impl Iterator<Item = (&'a str, f64)>) -> Option<String> {
+    let named = Vec::from_iter(roots.map(|(name, share)| format!("{name} ({})", percent(share))));
+    let list = text::list(&Vec::from_iter(named.iter().map(String::as_str)), "roots");
+    (named.len() > 1).then(|| format!(" The evidence is close: the candidates are {list}."))
+}
+
+/// Which requests or calls have changed, as in " of calls to postgres in eu-1".
 fn subject(root: &Root, only_operation: Option<&str>, place: &str) -> String {
     match (&root.target, only_operation) {
-        (Target::Service(_), _) => format!("Requests{place}"),
+        (Target::Service(_), _) => place.into(),
         (Target::Calls { caller, callee }, _) if callee.kind == PeerKind::Service => {
-            format!("Calls from {}{place}", caller.name)
+            format!(" of calls from {}{place}", caller.name)
         }
         (Target::Calls { callee, .. }, Some(operation)) if callee.kind == PeerKind::Database => {
-            format!("`{operation}` in {}{place}", callee.name)
+            format!(" of `{operation}` in {}{place}", callee.name)
         }
-        (Target::Calls { callee, .. }, _) => format!("Calls to {}{place}", name(callee)),
+        (Target::Calls { callee, .. }, _) => format!(" of calls to {}{place}", name(callee)),
     }
 }
 
@@ -194,7 +209,7 @@ fn labels(cause: Option<&Cause>) -> String {
     };
     let figures = match cause.earlier_mean_ms.zip(cause.mean_ms) {
         Some((before, after)) => format!("from {} to {}", duration(before), duration(after)),
-        None => format!("{} of them fail", percent(cause.count / cause.requests)),
+        None => format!("an error rate of {}", percent(cause.count / cause.requests)),
     };
     format!(" {} of the change is in {}: {figures}.", percent(cause.share), cause.selection)
 }
@@ -203,7 +218,7 @@ fn per_request(calls: Compared, caller: Compared) -> Option<String> {
     let now = calls.now.requests / caller.now.requests;
     let usual = calls.usual.per_second() / caller.usual.per_second();
     (now.is_finite() && usual.is_finite())
-        .then(|| format!("{} for each request, before {}", number(now), number(usual)))
+        .then(|| format!("{} per request, up from {}", number(now), number(usual)))
 }
 
 fn name(callee: &Node) -> String {

@@ -18,6 +18,11 @@ const LEAST_ADDED_LATENCY: f64 = 0.2;
 /// `NOTICED_MS`. The caller's mean may be that of other routes, which wait for a model.
 const FAR_SLOWER: f64 = 10.0;
 const NOTICED_MS: f64 = 100.0;
+/// Roots are named as candidates if they have this much of the largest one's share.
+const CLOSE: f64 = 0.5;
+const MAX_CANDIDATES: usize = 3;
+/// The share that a further root of a change needs.
+const SECOND_SHARE: f64 = 0.3;
 /// A change is a side effect of one next to it that has this many times its impact.
 const SIDE_EFFECT_FACTOR: f64 = 5.0;
 
@@ -191,13 +196,27 @@ impl Tracing<'_> {
         if change.is_of_traffic() {
             found.retain(|finding| !self.may_be_a_pause(finding.origin));
         }
-        found.sort_by(|a, b| b.share.total_cmp(&a.share));
-        let symptom =
-            |finding| Symptom { share_of_slice, ..self.symptom(subject, change, finding) };
+        let Some(largest) = found.first().map(|finding| finding.share) else { return Vec::new() };
+        let close = found.iter().take(MAX_CANDIDATES).filter(|of| of.share >= CLOSE * largest);
+        let candidates = sentence::candidates(close.map(|of| (of.origin.name(), of.share)));
+        // A second fault is an incident only if its own evidence suffices.
+        let others = found.split_off(1).into_iter();
+        found.extend(others.filter(|of| of.share >= SECOND_SHARE && tracer.is_evident(of.origin)));
+        let candidates = candidates.filter(|_| found.len() == 1).unwrap_or_default();
+        let symptom = |finding| Symptom {
+            share_of_slice,
+            ..self.symptom(subject, change, finding, &candidates)
+        };
         found.into_iter().map(symptom).map(|symptom| self.unless_side_effect(symptom)).collect()
     }
 
-    fn symptom(&self, subject: &Subject, change: &Change, finding: Finding<'_>) -> Symptom {
+    fn symptom(
+        &self,
+        subject: &Subject,
+        change: &Change,
+        finding: Finding<'_>,
+        candidates: &str,
+    ) -> Symptom {
         let Finding { origin, path, share } = finding;
         let target = match origin {
             Origin::Service(service, _) => Target::Service(service.into()),
@@ -209,6 +228,7 @@ impl Tracing<'_> {
         let is_own = root.target == subject.target && root.kind == change.kind;
         let place = self.slice_names.text(&subject.slice);
         let mut description = Description::new(self.graph, origin, root.clone(), place, change);
+        description.candidates = candidates.into();
         if is_own {
             description.totals = change.totals;
         }
@@ -245,7 +265,8 @@ impl Tracing<'_> {
             && (change.kind != ChangeKind::Slow || adds_latency || is_far_slower)
     }
 
-    /// A service that takes all CPU time of a machine also delays its neighbours a little.
+    /// A service that takes all CPU time of a machine also delays its neighbours a little. But
+    /// it is no root for those who do not wait for it, so it has to be a callee, or the only caller.
     fn unless_side_effect(&self, mut symptom: Symptom) -> Symptom {
         let least_weight = SIDE_EFFECT_FACTOR * symptom.impact().weight();
         let larger = self.others.iter().filter(|other| {
@@ -259,9 +280,11 @@ impl Tracing<'_> {
         if larger.clone().any(|other| other.root.name() == own) {
             return symptom;
         }
+        let callers = self.graph.calls_to(own).count();
         let next_to_it = larger.into_iter().find_map(|other| {
             let name = other.root.name();
-            let mut calls = self.graph.calls_of(own).chain(self.graph.calls_to(own));
+            let only_caller = self.graph.calls_to(own).filter(|_| callers == 1);
+            let mut calls = self.graph.calls_of(own).chain(only_caller);
             let call = calls.find(|call| call.caller.name == name || call.callee.name == name)?;
             Some((other.root.clone(), call.names()))
         });

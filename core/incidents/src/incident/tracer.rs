@@ -1,18 +1,24 @@
 //! Follows a change along the calls to where it arises. No IO.
 //!
-//! Latency and failures pass from callees to their callers, so they are followed down. Traffic
-//! passes from callers to their callees, so it is followed up. A step is taken if the next node's
-//! totals account for enough of the change.
+//! Latency and failures pass from callees to their callers, so they are followed down. What a
+//! service has added is divided between itself and its calls, and what a call has added between its
+//! callee and the way there. So the shares of all roots add up to the whole change. Calls that run
+//! in parallel add up to more than their caller has waited, and are scaled down.
+//!
+//! Traffic passes from callers to their callees, so it is followed up, along the main caller.
 
 use std::collections::BTreeMap;
 
 use tributary_model::PeerKind;
 
-use super::graph::{Call, Graph, extra_calls};
+use super::graph::{Call, Graph, added, extra_calls};
 use crate::change::ChangeKind::{self, Failures, Slow, Stopped, Traffic};
-use crate::totals::Compared;
+use crate::statistics::Share;
+use crate::totals::{Compared, LEAST_SCORE};
 
-/// The share of a change from which on a call is followed. A service may have several such calls.
+/// A part of a change below this share is not followed.
+const LEAST_SHARE: f64 = 0.005;
+/// The share of a change in the traffic from which on a caller is followed.
 const FOLLOWED_SHARE: f64 = 0.3;
 /// The share from which on a change counts as explained.
 const MOST: f64 = 0.5;
@@ -24,7 +30,7 @@ const LEAST_MISSED: f64 = 5.0;
 /// recursion.
 const MAX_VISITS: usize = 100;
 /// The number of roots that the change of one node may have.
-const MAX_ROOTS: usize = 4;
+const MAX_ROOTS: usize = 8;
 
 /// The root of a change, as a part of the graph.
 #[derive(Clone, Copy)]
@@ -58,13 +64,13 @@ impl<'a> Origin<'a> {
         kind
     }
 
-    fn is(self, other: Self) -> bool {
-        self.kind() == other.kind()
-            && match (self, other) {
-                (Origin::Service(own, _), Origin::Service(other, _)) => own == other,
-                (Origin::Call(own, _), Origin::Call(other, _)) => std::ptr::eq(own, other),
-                _ => false,
-            }
+    /// The service, database, queue, model or host that is at fault.
+    pub(super) fn name(self) -> &'a str {
+        match self {
+            Origin::Service(service, _) => service,
+            Origin::Call(call, Traffic) => &call.caller.name,
+            Origin::Call(call, _) => &call.callee.name,
+        }
     }
 
     fn found(self) -> Vec<Finding<'a>> {
@@ -82,7 +88,7 @@ impl<'a> Tracer<'a> {
         self.once(service, kind, |tracer| tracer.in_service(service, kind))
     }
 
-    /// Traces a node unless that was done before, and joins the findings that have the same root.
+    /// Traces a node unless that was done before.
     fn once(
         &mut self,
         node: &'a str,
@@ -96,106 +102,130 @@ impl<'a> Tracer<'a> {
             return Vec::new();
         }
         self.visited.insert((node, kind), Vec::new());
-        let mut joined = Vec::<Finding<'a>>::new();
-        for finding in trace(self) {
-            let Some(same) = joined.iter_mut().find(|other| other.origin.is(finding.origin)) else {
-                joined.push(finding);
-                continue;
-            };
-            same.share = (same.share + finding.share).min(1.0);
-            same.path.extend(finding.path);
-        }
-        joined.sort_by(|a, b| b.share.total_cmp(&a.share));
-        joined.truncate(MAX_ROOTS);
-        for Finding { path, .. } in &mut joined {
-            path.sort_by_key(|call| std::ptr::from_ref(*call));
-            path.dedup_by(|a, b| std::ptr::eq(*a, *b));
-        }
+        let joined = join(trace(self));
         self.visited.insert((node, kind), joined.clone());
         joined
     }
 
     fn in_service(&mut self, service: &'a str, kind: ChangeKind) -> Vec<Finding<'a>> {
         let own = self.graph.compare(service);
-        let mut found = match kind {
+        let (mut found, mut rest) = match kind {
             Slow | Failures => self.in_dependencies(service, kind, own),
-            Traffic if own.added_requests() > 0.0 => self.more_traffic(service, own),
-            Traffic | Stopped => self.less_traffic(service, own),
+            Traffic if own.added_requests() > 0.0 => with_rest(self.more_traffic(service, own)),
+            Traffic | Stopped => with_rest(self.less_traffic(service, own)),
         };
-        if found.is_empty() && kind == Failures && self.has_change(service, Slow) {
-            // A request that waits too long for a call may fail although the call does not.
-            found = self.in_dependencies(service, Slow, own);
+        // A request that waits too long for a call may fail although the call does not.
+        if kind == Failures && rest > MOST && self.has_change(service, Slow) {
+            let (of_slow_calls, own_share) = self.in_dependencies(service, Slow, own);
+            found.extend(scaled(rest, of_slow_calls));
+            rest *= own_share;
         }
-        if found.is_empty() && matches!(kind, Slow | Failures) && self.is_flooded(service) {
-            found = self.service(service, Traffic);
+        if matches!(kind, Slow | Failures) && rest > MOST && self.is_flooded(service) {
+            let (of_flood, own_share) = with_rest(self.service(service, Traffic));
+            found.extend(scaled(rest, of_flood));
+            rest *= own_share;
         }
-        let rest = 1.0 - found.iter().map(|finding| finding.share).sum::<f64>();
-        if rest > MOST && self.graph.services.contains_key(service) {
-            found.push(Finding {
-                origin: Origin::Service(service, kind),
-                path: Vec::new(),
-                share: rest,
-            });
+        if rest > LEAST_SHARE && self.graph.services.contains_key(service) {
+            found.extend(scaled(rest, Origin::Service(service, kind).found()));
         }
         found
     }
 
-    /// The roots of calls that are slow or fail.
+    /// The roots of calls that are slow or fail, the largest first.
     pub(super) fn call(&mut self, call: &'a Call, kind: ChangeKind) -> Vec<Finding<'a>> {
         let name = &*call.callee.name;
-        let calls = call.totals;
-        let callee = self.graph.compare(name);
-        let found = match kind {
-            Slow if callee.added_ms() > MOST * calls.added_ms().max(0.0) => {
-                self.service(name, Slow)
-            }
-            Failures if callee.added_failures() > MOST * calls.added_failures().max(0.0) => {
-                self.service(name, Failures)
-            }
-            // The caller gives up waiting.
-            Failures if self.has_change(name, Slow) => self.service(name, Slow),
-            // The caller waits for a proxy that tries again, or the callee's overload shows only in
-            // its queue.
-            Slow if self.has_change(name, Failures) => self.service(name, Failures),
-            _ if self.is_flooded(name) => self.service(name, Traffic),
-            Slow if self.is_stalled(&call.caller.name) => {
-                return Origin::Service(&call.caller.name, Slow).found();
-            }
-            _ => Origin::Call(call, kind).found(),
-        };
-        through(call, 1.0, found)
+        let inside = self.share_inside(name, kind);
+        let mut found = Vec::new();
+        if inside > LEAST_SHARE {
+            // The search ends here in a cycle, and after too many visits.
+            let in_callee = Some(self.service(name, kind)).filter(|found| !found.is_empty());
+            found =
+                scaled(inside, in_callee.unwrap_or_else(|| Origin::Service(name, kind).found()));
+        }
+        let outside = 1.0 - inside;
+        if outside > LEAST_SHARE {
+            let on_the_way = match kind {
+                // The caller gives up waiting.
+                Failures if self.has_change(name, Slow) => self.service(name, Slow),
+                Slow if self.waits_for_failures(call) => self.service(name, Failures),
+                // The callee's overload shows only in its queue.
+                _ if self.is_flooded(name) => self.service(name, Traffic),
+                Slow if self.is_late_at_caller(call) => {
+                    let caller = Origin::Service(&call.caller.name, Slow).found();
+                    return join([through(call, 1.0, found), scaled(outside, caller)].concat());
+                }
+                _ => Origin::Call(call, kind).found(),
+            };
+            found.extend(scaled(outside, on_the_way));
+        }
+        join(through(call, 1.0, found))
     }
 
+    /// Whether a root has a change of its own that is beyond chance.
+    pub(super) fn is_evident(&mut self, origin: Origin<'a>) -> bool {
+        match origin {
+            Origin::Service(name, kind) => {
+                let largest = self.service(name, kind).into_iter().next();
+                self.has_change(name, kind) && largest.is_some_and(|of| of.origin.name() == name)
+            }
+            Origin::Call(call, Slow) => call.totals.is_slower(),
+            Origin::Call(call, Failures) => call.totals.fails_more(),
+            Origin::Call(call, _) => call.totals.is_busier(),
+        }
+    }
+
+    /// The share of what all calls to a node have added that shows in its own spans.
+    fn share_inside(&self, node: &str, kind: ChangeKind) -> f64 {
+        let of_calls = self.graph.added_by_calls_to(node, kind);
+        let own = added(self.graph.compare(node), kind).max(0.0);
+        if own > 0.0 { own / own.max(of_calls) } else { 0.0 }
+    }
+
+    /// The findings for a service's calls, and the share of its change that arises in itself.
     fn in_dependencies(
         &mut self,
         service: &'a str,
         kind: ChangeKind,
         own: Compared,
-    ) -> Vec<Finding<'a>> {
-        let mut found = Vec::new();
+    ) -> (Vec<Finding<'a>>, f64) {
+        let mut in_service = added(own, kind);
+        let mut parts = Vec::new();
         for call in self.graph.calls_of(service).filter(|call| call.callee.name != service) {
-            let calls = call.totals;
-            let is_new = calls.usual.requests == 0.0;
-            let slower_ms = if is_new { 0.0 } else { calls.added_ms() };
-            let more_ms =
-                extra_calls(calls, own) * if is_new { calls.now } else { calls.usual }.mean_ms();
-            let (added, of) = match kind {
-                Slow => (slower_ms + more_ms, own.added_ms()),
-                _ => (calls.added_failures(), own.added_failures()),
-            };
-            if of <= 0.0 || added < FOLLOWED_SHARE * of || self.is_inside_model_call(call, kind) {
+            if self.is_inside_model_call(call, kind) {
                 continue;
             }
-            let next = if kind == Failures || (more_ms > slower_ms && are_retries(calls, own)) {
-                self.call(call, Failures)
-            } else if more_ms > slower_ms {
-                Origin::Call(call, Traffic).found()
-            } else {
-                self.call(call, Slow)
-            };
-            found.extend(through(call, (added / of).min(1.0), next));
+            let calls = call.totals;
+            let is_new = calls.usual.requests == 0.0;
+            let changed = if is_new && kind == Slow { 0.0 } else { added(calls, kind) };
+            in_service -= changed;
+            parts.push((changed, call, kind));
+            if kind == Slow {
+                let each_ms = if is_new { calls.now } else { calls.usual }.mean_ms();
+                let more_ms = extra_calls(calls, own) * each_ms;
+                in_service -= more_ms;
+                // Which routes were called varies by chance, and is nobody's fault.
+                if makes_more_calls(calls, own) || more_ms > MOST * own.added_ms() {
+                    let cause = if are_retries(calls, own) { Failures } else { Traffic };
+                    parts.push((more_ms, call, cause));
+                }
+            }
         }
-        found
+        let whole = in_service.max(0.0) + parts.iter().map(|part| part.0.max(0.0)).sum::<f64>();
+        if added(own, kind) <= 0.0 || whole <= 0.0 {
+            return (Vec::new(), 1.0);
+        }
+        parts.retain(|(part, ..)| *part > LEAST_SHARE * whole);
+        // The largest parts come first, since the number of visits is limited.
+        parts.sort_by(|a, b| b.0.total_cmp(&a.0));
+        let mut found = Vec::new();
+        for (part, call, cause) in parts {
+            let next = match cause {
+                Traffic => Origin::Call(call, Traffic).found(),
+                _ => self.call(call, cause),
+            };
+            found.extend(through(call, part / whole, next));
+        }
+        (found, in_service.max(0.0) / whole)
     }
 
     fn more_traffic(&mut self, node: &'a str, own: Compared) -> Vec<Finding<'a>> {
@@ -257,34 +287,52 @@ impl<'a> Tracer<'a> {
         self.has_change(service, Traffic) && now > MORE * usual
     }
 
-    /// Whether nearly all calls of a service take longer than their callees explain. A process that
-    /// lacks CPU time reads its responses late. Databases alone, or models alone, may rather share
-    /// a server.
-    fn is_stalled(&self, service: &str) -> bool {
-        let calls = self.graph.calls_of(service);
-        let calls = calls.map(|call| (call, call.totals));
-        let calls = Vec::from_iter(
-            calls.filter(|(_, calls)| calls.now.requests > 0.0 && calls.usual.requests > 0.0),
-        );
-        let delayed = Vec::from_iter(calls.iter().filter_map(|(call, Compared { now, usual })| {
-            let callee = self.graph.compare(&call.callee.name);
-            let explained_ms = (callee.now.mean_ms() - callee.usual.mean_ms()).max(0.0);
-            (now.mean_ms() - explained_ms > 2.0 * usual.mean_ms()).then_some(call.callee.kind)
-        }));
-        let are_independent = delayed.contains(&PeerKind::Service)
-            || delayed.windows(2).any(|pair| pair[0] != pair[1]);
-        self.has_change(service, Slow)
-            && are_independent
-            && delayed.len() > 1
-            && 4 * delayed.len() >= 3 * calls.len()
+    /// Whether slow calls fail themselves, or the callee gets their failed attempts once more from a
+    /// proxy. Failures of other requests explain no latency.
+    fn waits_for_failures(&self, call: &Call) -> bool {
+        let name = &*call.callee.name;
+        let callee = self.graph.compare(name);
+        let sent: f64 = self.graph.calls_to(name).map(|call| call.totals.added_requests()).sum();
+        self.has_change(name, Failures)
+            && (call.totals.fails_more()
+                || callee.added_requests() - sent >= MOST * callee.added_failures())
+    }
+
+    /// Whether the time that a call loses on its way is lost at the caller's end. A process that
+    /// lacks CPU time reads all responses late, and a slow network interface delays the calls to it
+    /// too. Databases alone, or models alone, may rather share a server.
+    fn is_late_at_caller(&self, call: &Call) -> bool {
+        let least_ms = self.delay_ms(call) / 4.0;
+        // How many more of a node's other calls are late than are not, and which.
+        let late_at = |node: &str| {
+            let all = self.graph.calls_of(node).chain(self.graph.calls_to(node));
+            let others = all.filter(|other| !std::ptr::eq(*other, call));
+            let known = others.filter(|of| of.totals.now.requests * of.totals.usual.requests > 0.0);
+            let (late, timely): (Vec<_>, Vec<_>) = known.partition(|other| {
+                self.delay_ms(other) > least_ms.max(other.totals.usual.mean_ms() / 4.0)
+            });
+            (late.len() as i64 - timely.len() as i64, late)
+        };
+        let (at_caller, late) = late_at(&call.caller.name);
+        let is_independent = |other: &&Call| {
+            let kinds = [call, other].map(|of| of.callee.kind);
+            let is_one_model = kinds.contains(&PeerKind::Model) && kinds.contains(&PeerKind::Host);
+            kinds[1] == PeerKind::Service || (kinds[0] != kinds[1] && !is_one_model)
+        };
+        at_caller >= 0
+            && at_caller > late_at(&call.callee.name).0
+            && late.iter().any(is_independent)
+    }
+
+    /// The time that each of these calls has added outside its callee.
+    fn delay_ms(&self, call: &Call) -> f64 {
+        let Compared { now, usual } = call.totals;
+        (now.mean_ms() - usual.mean_ms()) * (1.0 - self.share_inside(&call.callee.name, Slow))
     }
 
     /// The HTTP request of a call to a model often has a span of its own, with the same change.
     pub(super) fn is_inside_model_call(&self, call: &Call, kind: ChangeKind) -> bool {
-        let added = |call: &Call| {
-            let calls = call.totals;
-            if kind == Slow { calls.added_ms() } else { calls.added_failures() }
-        };
+        let added = |call: &Call| added(call.totals, kind);
         let models = self
             .graph
             .calls_of(&call.caller.name)
@@ -313,13 +361,52 @@ pub(super) fn are_retries(calls: Compared, caller: Compared) -> bool {
         && extra <= MORE * calls.added_failures()
 }
 
+/// Whether each request of the caller makes more calls than chance explains.
+fn makes_more_calls(calls: Compared, caller: Compared) -> bool {
+    let usual = calls.now.requests - extra_calls(calls, caller);
+    let now = Share { count: calls.now.requests, of: usual.max(f64::MIN_POSITIVE) };
+    let before = Share { count: calls.usual.requests, of: calls.usual.requests.max(1.0) };
+    now.exceeds(before, MORE) >= LEAST_SCORE
+}
+
+/// Adds the share of a change that some findings leave unexplained.
+fn with_rest(found: Vec<Finding<'_>>) -> (Vec<Finding<'_>>, f64) {
+    let rest = 1.0 - found.iter().map(|finding| finding.share).sum::<f64>();
+    (found, rest)
+}
+
+fn scaled(share: f64, mut found: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
+    found.iter_mut().for_each(|finding| finding.share *= share);
+    found
+}
+
 /// Adds a call to the paths of findings.
 fn through<'a>(call: &'a Call, share: f64, mut found: Vec<Finding<'a>>) -> Vec<Finding<'a>> {
-    for finding in &mut found {
-        finding.path.push(call);
-        finding.share *= share;
+    found.iter_mut().for_each(|finding| finding.path.push(call));
+    scaled(share, found)
+}
+
+/// Adds up the findings that blame the same node, and sorts them by their shares.
+fn join(mut found: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
+    let by_share = |a: &Finding<'_>, b: &Finding<'_>| b.share.total_cmp(&a.share);
+    found.sort_by(by_share);
+    let mut joined = Vec::<Finding<'_>>::new();
+    for finding in found {
+        match joined.iter_mut().find(|other| other.origin.name() == finding.origin.name()) {
+            Some(larger) => {
+                larger.share += finding.share;
+                larger.path.extend(finding.path);
+            }
+            None => joined.push(finding),
+        }
     }
-    found
+    joined.sort_by(by_share);
+    joined.truncate(MAX_ROOTS);
+    for Finding { path, .. } in &mut joined {
+        path.sort_by_key(|call| std::ptr::from_ref(*call));
+        path.dedup_by(|a, b| std::ptr::eq(*a, *b));
+    }
+    joined
 }
 
 #[cfg(test)]

@@ -102,7 +102,7 @@ fn a_slow_database_and_the_services_above_it_are_one_incident() {
     assert_eq!(
         texts(&SLOW_DATABASE),
         [
-            "inventory: Calls to postgres went from 4 ms to 304 ms at 00:40 UTC. It accounts for 96 % of the added latency of gateway and orders."
+            "inventory: Mean latency of calls to postgres rose from 4 ms to 304 ms at 00:40 UTC. It accounts for 96 % of the added latency of gateway and orders."
         ]
     );
 }
@@ -111,12 +111,12 @@ fn a_slow_database_and_the_services_above_it_are_one_incident() {
 fn time_in_a_service_is_told_from_time_on_the_way_to_it() {
     let own = texts(&SLOW_DATABASE[1..]);
     assert!(
-        matches!(&own[..], [text] if text.starts_with("inventory: Requests went from 10 ms to 310 ms at 00:40 UTC, in the service itself.")),
+        matches!(&own[..], [text] if text.starts_with("inventory: Mean latency rose from 10 ms to 310 ms at 00:40 UTC, in the service itself.")),
         "{own:?}"
     );
     let between = texts(&SLOW_DATABASE[2..]);
     assert!(
-        matches!(&between[..], [text] if text.starts_with("inventory: Calls from orders went from 12 ms to 312 ms at 00:40 UTC. Its own spans take 10 ms")),
+        matches!(&between[..], [text] if text.starts_with("inventory: Mean latency of calls from orders rose from 12 ms to 312 ms at 00:40 UTC. Its own spans take 10 ms")),
         "{between:?}"
     );
 }
@@ -127,14 +127,14 @@ fn a_callee_that_fails_is_told_from_a_caller_that_floods_it() {
     assert_eq!(
         retried,
         [
-            "payment: Requests began to fail at 00:40 UTC: 71 % of 34,000 failed, before 0 %. orders retries its calls to payment: it makes 1.7 for each request, before 0.5."
+            "payment: Error rate rose from 0 % to 71 % (24,000 of 34,000 requests) at 00:40 UTC. orders retries its calls to payment: it makes 1.7 per request, up from 0.5."
         ]
     );
     let flooded = texts(&[("orders>payment", [5000, 2000, 22]), ("payment", [5000, 2000, 20])]);
     assert_eq!(
         flooded,
         [
-            "orders: Its calls to payment went from 8.3 to 83 per second at 00:40 UTC: it makes 5 for each request, before 0.5. It accounts for 100 % of the added failures of payment."
+            "orders: Its calls to payment rose from 8.3 to 83 per second at 00:40 UTC: it makes 5 per request, up from 0.5. It accounts for 100 % of the added failures of payment."
         ]
     );
 }
@@ -144,7 +144,7 @@ fn more_queries_for_each_request_come_with_the_latency_that_they_cause() {
     assert_eq!(
         texts(&[("inventory>postgres", [20_000, 0, 4]), ("inventory", [1000, 0, 86])]),
         [
-            "inventory: Its calls to postgres went from 17 to 333 per second at 00:40 UTC: it makes 20 for each request, before 1. Its requests went from 10 ms to 86 ms."
+            "inventory: Its calls to postgres rose from 17 to 333 per second at 00:40 UTC: it makes 20 per request, up from 1. Its mean latency rose from 10 ms to 86 ms."
         ]
     );
 }
@@ -156,7 +156,7 @@ fn a_dead_callee_also_explains_the_silence_behind_a_queue() {
     assert_eq!(
         texts(&[&stopped[..], &failing].concat()),
         [
-            "payment: Calls from orders began to fail at 00:40 UTC: 100 % of 10,000 failed, before 0 %. Its own spans have stopped, so it is down or unreachable. It accounts for 100 % of the added failures of orders."
+            "payment: Error rate of calls from orders rose from 0 % to 100 % (10,000 of 10,000 calls) at 00:40 UTC. Its own spans have stopped, so it is down or unreachable. It accounts for 100 % of the added failures of orders."
         ]
     );
 }
@@ -193,7 +193,7 @@ fn a_service_whose_calls_are_all_late_is_the_root_itself() {
     ]);
     assert_eq!(
         texts,
-        ["orders: Requests went from 34 ms to 600 ms at 00:40 UTC, in the service itself."]
+        ["orders: Mean latency rose from 34 ms to 600 ms at 00:40 UTC, in the service itself."]
     );
 }
 
@@ -219,7 +219,99 @@ fn the_pods_of_a_new_version_need_no_names_yet() {
     assert_eq!(
         texts_in(&all, &changed),
         [
-            "payment: Requests began to fail at 00:40 UTC: 50 % of 10,000 failed, before 0 %. It accounts for 100 % of the added failures of orders."
+            "payment: Error rate rose from 0 % to 50 % (5,000 of 10,000 requests) at 00:40 UTC. It accounts for 100 % of the added failures of orders."
         ]
     );
+}
+
+fn roots(texts: &[String]) -> Vec<&str> {
+    texts.iter().filter_map(|text| text.split(':').next()).collect()
+}
+
+/// A gateway with one route to each of five services, which all call `catalog`. The numbers are the
+/// own milliseconds of these services and of `catalog`.
+fn wide(own_ms: u32, catalog_ms: u32) -> Vec<(String, Counts)> {
+    let ms = own_ms + catalog_ms;
+    let mut all =
+        vec![("gateway".into(), [500, 0, ms + 5]), ("catalog".into(), [500, 0, catalog_ms])];
+    for name in ["a", "b", "c", "d", "e"] {
+        all.push((format!("gateway>{name}"), [100, 0, ms]));
+        all.push((name.into(), [100, 0, ms]));
+        all.push((format!("{name}>catalog"), [100, 0, catalog_ms]));
+    }
+    all
+}
+
+fn texts_of_wide(own_ms: u32, catalog_ms: u32) -> Vec<String> {
+    let systems = [wide(5, 10), wide(own_ms, catalog_ms)];
+    let [usual, changed] =
+        systems.each_ref().map(|all| Vec::from_iter(all.iter().map(|(name, of)| (&**name, *of))));
+    texts_in(&usual, &changed)
+}
+
+#[test]
+fn small_shares_on_many_paths_add_up_to_their_root() {
+    assert_eq!(roots(&texts_of_wide(5, 300)), ["catalog"]);
+}
+
+#[test]
+fn five_faults_that_begin_together_stay_apart() {
+    let texts = texts_of_wide(300, 10);
+    let mut roots = roots(&texts);
+    roots.sort_unstable();
+    assert_eq!(roots, ["a", "b", "c", "d", "e"]);
+}
+
+#[test]
+fn close_candidates_are_named_with_their_shares() {
+    let usual = [("web", [100, 0, 200]), ("web>search", [100, 0, 150]), ("search", [100, 0, 150])];
+    // The search alone has changed too little to be an incident.
+    let changed =
+        [("web", [100, 0, 500]), ("web>search", [100, 0, 270]), ("search", [100, 0, 270])];
+    let texts = texts_in(&usual, &changed);
+    assert!(
+        matches!(&texts[..], [text] if text.ends_with("the candidates are web (60 %) and search (40 %).")),
+        "{texts:?}"
+    );
+}
+
+#[test]
+fn failures_of_other_requests_explain_no_latency() {
+    let slow = [("gateway>orders", [1000, 0, 536]), ("gateway", [1000, 0, 540])];
+    let failing = [
+        ("orders", [1000, 100, 34]),
+        ("orders>payment", [500, 100, 22]),
+        ("payment", [500, 100, 20]),
+    ];
+    assert_eq!(roots(&texts(&[&slow[..], &failing].concat())), ["payment", "orders"]);
+}
+
+#[test]
+fn a_slow_network_interface_is_blamed_on_its_service_and_not_on_the_callee() {
+    let texts = texts(&[
+        ("inventory>postgres", [1000, 0, 204]),
+        ("inventory", [1000, 0, 210]),
+        ("orders>inventory", [1000, 0, 412]),
+        ("gateway>inventory", [100, 0, 412]),
+    ]);
+    assert_eq!(roots(&texts), ["inventory"]);
+    assert!(!texts[0].contains("postgres"), "{texts:?}");
+}
+
+#[test]
+fn a_root_behind_sixty_services_is_found() {
+    let system = |database_ms: u32| {
+        let mut all = vec![("gateway".to_owned(), [6000, 0, database_ms + 5])];
+        for number in 0..60 {
+            let names =
+                [format!("gateway>s{number}"), format!("s{number}"), format!("s{number}>postgres")];
+            all.extend(names.map(|name| (name, [100, 0, database_ms])));
+        }
+        all
+    };
+    let systems = [system(10), system(300)];
+    let [usual, changed] =
+        systems.each_ref().map(|all| Vec::from_iter(all.iter().map(|(name, of)| (&**name, *of))));
+    let texts = texts_in(&usual, &changed);
+    assert!(matches!(&texts[..], [text] if text.contains("calls to postgres")), "{texts:?}");
 }

@@ -149,7 +149,5 @@ async fn the_alerts_of_an_slo_name_their_incident() {
     let group = world.group("alerts");
     let critical = group.state.of(&group.scheduled.group.rules[0]).unwrap();
     assert_eq!(critical.alerts[0].annotations.get("incident_id"), Some(&*incident.id));
-    assert!(
-        world.notified().last().unwrap().2.contains("pay: Requests began to fail at 00:00 UTC")
-    );
+    assert!(world.notified().last().unwrap().2.contains("pay: Error rate rose from 0 % to "));
 }

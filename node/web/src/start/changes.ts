@@ -15,7 +15,7 @@ export const areOver = (episodes: Episode[]) => isLive.value && !episodes.some(i
 export const describeTime = ({ since, until }: Omit<Episode, "kind">) =>
   until === null ? `since ${clock(since)}` : `from ${clock(since)} to ${clock(until)}`;
 
-/** "16 % of requests in eu-1 fail since 14:32, before 0.1 %" */
+/** "16 % of requests in eu-1 failed since 14:32, up from 0.1 %" */
 export function describeChange(change: Change): string {
   const { kind, now, usual, callee, environment, region } = change;
   const subject = (callee === null ? "requests" : "calls") + describePlace([environment, region]);
@@ -24,11 +24,11 @@ export function describeChange(change: Change): string {
     case "stopped":
       return `no ${subject} ${when}`;
     case "traffic":
-      return `${subject}: ${perSecond(now)} ${when}, before ${perSecond(usual)}`;
+      return `${subject}: ${perSecond(now)} ${when}, down from ${perSecond(usual)}`;
     case "failures":
-      return `${percent(now)} of ${subject} failed ${when}, before ${percent(usual)}`;
+      return `${percent(now)} of ${subject} failed ${when}, up from ${percent(usual)}`;
     case "slow":
-      return `${subject} took ${millis(now)} on average ${when}, before ${millis(usual)}`;
+      return `${subject} took ${millis(now)} on average ${when}, up from ${millis(usual)}`;
   }
 }
 

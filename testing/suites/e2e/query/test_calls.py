@@ -72,7 +72,7 @@ def test_a_slow_database_is_one_incident_in_the_api_and_in_ctl(server, period):
     # Both services count as stopped once their spans have ended.
     [incident] = [incident for incident in overview["incidents"] if incident["kind"] != "stopped"]
     text = incident["text"]
-    assert text.startswith("inventory: `SELECT stock` in postgresql/shop went from 4 ms to 300 ms at ")
+    assert text.startswith("inventory: Mean latency of `SELECT stock` in postgresql/shop rose from 4 ms to 300 ms at ")
     assert text.endswith(f"{since} UTC. It accounts for 100 % of the added latency of gateway.")
     start, end = (time.strftime("%FT%TZ", time.gmtime(second)) for second in period.values())
     printed = server.ctl_text("explain", "--from", start, "--to", end)

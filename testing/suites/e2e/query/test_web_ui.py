@@ -141,7 +141,7 @@ def test_ctl_explain_gives_the_same_answer_as_the_api(server, hour):
     start, end = (time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(second)) for second in hour.values())
     explain = "explain", "--from", start, "--to", end
     assert server.ctl(*explain, "shop") == server.api("causes", service="shop", **hour)["data"]
-    assert 'span_name="pay": 100 of 400 requests, before 2 of 400' in server.ctl_text(*explain, "shop")
+    assert 'span_name="pay": 100 of 400 requests, compared with 2 of 400' in server.ctl_text(*explain, "shop")
     assert "Nothing" in server.ctl_text(*explain, "mail")
     assert "no requests" in server.ctl_text(*explain, "other")
 

@@ -35,7 +35,7 @@ async fn a_slow_database_keeps_its_start_for_hours() {
     let [first] = &watch.incidents()[..] else { panic!("{:?}", watch.incidents()) };
     assert_eq!(
         first.text,
-        "orders: Calls to POSTGRES went from 4 ms to 304 ms at 14:00 UTC. It accounts for 100 % of the added latency of gateway."
+        "orders: Mean latency of calls to POSTGRES rose from 4 ms to 304 ms at 14:00 UTC. It accounts for 100 % of the added latency of gateway."
     );
     for hour in [16, 18] {
         watch.until(hour * HOUR).await;
@@ -92,6 +92,10 @@ async fn a_small_region_gets_slower_and_later_serves_nothing() {
         assert_eq!(other.revisions[0].text, format!("It is part of the incident {}.", slow.id));
     }
     assert!(stopped.text.starts_with("eu: 5 services stopped serving requests at 16:00 UTC."));
+    let record = watch.watcher.records().find(|record| record.incident.id == slow.id).unwrap();
+    let of_search = record.for_service("search");
+    assert_eq!(of_search.root, "search");
+    assert!(of_search.text.starts_with("search: Mean latency in eu rose"), "{}", of_search.text);
 }
 
 /// It begins at a slightly different time in each night.
@@ -134,7 +138,7 @@ async fn the_root_is_the_service_that_adds_most_time_and_not_its_callee() {
     assert_eq!(watch.outline(), ["search slow 840.."]);
     assert_eq!(
         watch.incidents()[0].text,
-        "search: Requests went from 184 ms to 939 ms at 14:00 UTC, in the service itself."
+        "search: Mean latency rose from 184 ms to 939 ms at 14:00 UTC, in the service itself."
     );
 }
 
@@ -191,7 +195,9 @@ async fn a_slow_rise_is_a_drift_of_its_root() {
         "{drift:?}"
     );
     assert!(
-        drift.text.starts_with("orders: Calls to POSTGRES have drifted from 4 ms to "),
+        drift
+            .text
+            .starts_with("orders: Mean latency of calls to POSTGRES has drifted from 4 ms to "),
         "{drift:?}"
     );
 }
