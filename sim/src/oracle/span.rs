@@ -1,6 +1,6 @@
 //! A span as its client knows it, and the groups in which it must be counted.
 
-use tributary_model::{Family, Group, Labels, ModelTime, SpanKind, StatusCode, Tenant};
+use tributary_model::{Family, Group, Labels, ModelLabel, ModelTime, SpanKind, StatusCode, Tenant};
 
 #[derive(Clone, Debug)]
 pub(crate) struct SentSpan {
@@ -67,8 +67,12 @@ impl SentSpan {
             let kind = SpanKind::default();
             let group =
                 |family| Group { family, kind, status: StatusCode::default(), ..unnamed.clone() };
+            let mut of_call = group(Family::Model(ModelTime::Call));
+            let has_failed = self.status == Some(StatusCode::Error as i32);
+            let status = if has_failed { StatusCode::Error } else { StatusCode::Ok };
+            of_call.dimensions.set(ModelLabel::STATUS, status.name());
             [
-                (group(Family::Model(ModelTime::Call)), duration_ns),
+                (of_call, duration_ns),
                 // The oracle takes each token for a second.
                 (group(Family::Sum("input_tokens".into())), tokens * 1_000_000_000),
             ]

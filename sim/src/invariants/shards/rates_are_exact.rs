@@ -12,7 +12,7 @@ use tributary_query::{Engine, Params, Steps, Value};
 use tributary_store::TimeRange;
 
 use crate::invariants::{Violation, violated};
-use crate::oracle::{OF_CALL, OF_INSTANCE, OF_TOKENS, Tally};
+use crate::oracle::{OF_CALL, OF_INSTANCE, OF_MODEL, OF_TOKENS, Tally};
 use crate::random::{between, one_of};
 
 const NAME: &str = "rates are exact";
@@ -80,7 +80,8 @@ impl ExpectedRates {
     pub(crate) fn new(exact: &Tally, regions: &[&str], complete_to_ms: i64) -> Self {
         let mut counters = BTreeMap::<Arc<Series>, Counter<Delta>>::new();
         for (series, end, delta) in exact.deltas() {
-            if series.span_name != OF_TOKENS && !series.span_name.starts_with(OF_INSTANCE) {
+            let name = series.span_name.as_str();
+            if ![OF_TOKENS, OF_MODEL].contains(&name) && !name.starts_with(OF_INSTANCE) {
                 let counter = counters.entry(Arc::clone(series)).or_default();
                 counter.add(WINDOW_MS, end.0, delta.clone());
             }
