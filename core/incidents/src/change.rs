@@ -37,8 +37,6 @@ const LARGE_ADDED_MS: f64 = 5_000.0;
 const LARGE_ADDED_SHARE: f64 = 1.0 / 60.0;
 const LARGE_REQUESTS: f64 = 20.0;
 const HUGE_ADDED_MS: f64 = 60_000.0;
-/// A steady change has this many slower requests.
-const STEADY_REQUESTS: f64 = 13.0;
 /// Less traffic is worth one once so many requests are missing, and so many in each second. Rarer
 /// requests also end when their few users go home.
 const LEAST_MISSING: f64 = 50.0;
@@ -211,8 +209,7 @@ impl Change {
                     >= LARGE_ADDED_MS.max(LARGE_ADDED_SHARE * now.duration_ms)
                     && (now.requests.max(slower * factor.log10()) >= LARGE_REQUESTS
                         || totals.added_ms() >= HUGE_ADDED_MS);
-                let is_steady = totals.is_steady() && slower >= STEADY_REQUESTS;
-                (is_large || is_steady)
+                (is_large || totals.is_steady())
                     && (totals.added_ms() >= usual_time_ms
                         || now.duration_ms >= 1000.0 * SLOW_SECONDS)
                     && totals.is_slower()

@@ -23,6 +23,8 @@ const SMALL_FACTORS: (f64, f64) = (1.6, 1.2);
 /// The time after which the usual is well known, and the lengths of a steady change.
 const KNOWN_AFTER_MS: f64 = 10.0 * 60_000.0;
 const STEADY_MINUTES: RangeInclusive<f64> = 4.0..=16.0;
+/// A steady change has this many slower requests.
+const STEADY_REQUESTS: f64 = 13.0;
 /// The factor by which the mean has to rise together with the geometric mean.
 const MEAN_WITH_GEOMETRIC: f64 = 1.2;
 /// The number of requests among which added time has to be spread, so that outliers are no change.
@@ -213,7 +215,8 @@ impl Compared {
     }
 
     /// Whether a small change can be judged: it has lasted for some minutes, with a request in each,
-    /// and the usual is well known, recent, and had a similar load.
+    /// and the usual is well known, recent, and had a similar load. It also has more slower requests
+    /// than the cold starts of a deployment make.
     pub(crate) fn is_steady(self) -> bool {
         let Compared { now, usual } = self;
         let minutes = now.duration_ms / 60_000.0;
@@ -221,6 +224,7 @@ impl Compared {
             && now.seen >= minutes
             && usual.duration_ms >= KNOWN_AFTER_MS
             && now.per_second() < LEAST_FACTOR * usual.per_second()
+            && self.slower_requests() >= STEADY_REQUESTS
     }
 
     fn has_higher_mean(self) -> bool {
