@@ -248,38 +248,45 @@ impl Naming {
 
     /// The name of one of a family's metrics.
     pub fn metric(&self, family: &Family, metric: Metric) -> String {
+        self.name_parts(family, metric).concat()
+    }
+
+    /// Whether this is the name of one of a family's metrics. It allocates nothing, since every
+    /// selector asks that for all metrics.
+    pub fn is_name_of(&self, name: &str, family: &Family, metric: Metric) -> bool {
+        let parts = self.name_parts(family, metric);
+        parts.iter().try_fold(name, |rest, part| rest.strip_prefix(part)) == Some("")
+    }
+
+    fn name_parts<'a>(&'a self, family: &'a Family, metric: Metric) -> [&'a str; 4] {
         let prefix = self.prefix();
-        let of_spans = match (family, metric) {
-            (Family::Sum(name), _) => return format!("{prefix}{name}_total"),
-            (_, Metric::Calls | Metric::Total) => self.calls.clone(),
-            (_, Metric::Count) => format!("{}_count", self.latency),
-            (_, Metric::Sum) => format!("{}_sum", self.latency),
-            (_, Metric::Buckets) => format!("{}_bucket", self.latency),
-            (_, Metric::Native) if self.unit_ns == 1_000_000_000 => self.latency.clone(),
-            (_, Metric::Native) => {
-                format!("{}_seconds", self.latency.trim_end_matches("_milliseconds"))
-            }
-            (_, Metric::Seen) => format!("{prefix}seen_spans_total"),
+        let (stem, suffix) = match (family, metric) {
+            (Family::Sum(name), _) => return [prefix, "", name, "_total"],
+            (_, Metric::Calls | Metric::Total) => (&*self.calls, ""),
+            (_, Metric::Count) => (&*self.latency, "_count"),
+            (_, Metric::Sum) => (&*self.latency, "_sum"),
+            (_, Metric::Buckets) => (&*self.latency, "_bucket"),
+            (_, Metric::Native) if self.unit_ns == 1_000_000_000 => (&*self.latency, ""),
+            (_, Metric::Native) => (self.latency.trim_end_matches("_milliseconds"), "_seconds"),
+            (_, Metric::Seen) => (prefix, "seen_spans_total"),
         };
         if *family == Family::Spans {
-            of_spans
-        } else {
-            format!(
-                "{prefix}{}{}",
-                family.infix(),
-                of_spans.strip_prefix(prefix).unwrap_or(&of_spans)
-            )
+            return ["", "", stem, suffix];
         }
+        [prefix, family.infix(), stem.strip_prefix(prefix).unwrap_or(stem), suffix]
     }
 
     /// The family and the metric that have this name.
     pub fn parse(&self, name: &str) -> Option<(Family, Metric)> {
+        if !self.may_be_name(name) {
+            return None;
+        }
         let built_in = Family::BUILT_IN.into_iter().find_map(|family| {
             let metric = family
                 .metrics()
                 .iter()
                 .chain(family.unlisted_metrics())
-                .find(|metric| self.metric(&family, **metric) == name)?;
+                .find(|metric| self.is_name_of(name, &family, **metric))?;
             Some((family, *metric))
         });
         built_in.or_else(|| {
@@ -288,6 +295,12 @@ impl Naming {
                 Metric::Total,
             ))
         })
+    }
+
+    /// Whether a name begins as those of span metrics do. Those of most stored series do not.
+    pub fn may_be_name(&self, name: &str) -> bool {
+        name.starts_with(self.prefix())
+            || name.starts_with(self.latency.trim_end_matches("_milliseconds"))
     }
 
     /// `bound_ns` is `None` for the bucket without an upper bound.
