@@ -161,7 +161,11 @@ impl RetentionTask {
         tenant: &Tenant,
         cutoffs: RetentionCutoffs,
     ) -> bool {
-        let proposals = shards.iter().map(|shard| {
+        // They move once a day, and then only the shards that lack them need an entry.
+        let lacks_them = |shard: &&ShardId| {
+            self.cluster.store().view(**shard).is_none_or(|view| !view.has_cutoffs(tenant, cutoffs))
+        };
+        let proposals = shards.iter().filter(lacks_them).map(|shard| {
             let tenant = tenant.as_str().to_owned();
             self.cluster.store().propose(*shard, SetRetention { tenant, cutoffs })
         });

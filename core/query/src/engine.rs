@@ -40,6 +40,16 @@ pub struct Params {
     pub latency_offset_zero: bool,
 }
 
+/// A query that is parsed once and evaluated often, as that of a rule is.
+#[derive(Clone, Debug)]
+pub struct ParsedQuery(Arc<Expr>);
+
+impl ParsedQuery {
+    pub fn new(query: &str) -> Result<Self, Error> {
+        Ok(ParsedQuery(Arc::new(parse(query)?)))
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Engine {
     options: Options,
@@ -76,11 +86,26 @@ impl Engine {
         time: TimeMs,
         params: &'a Params,
     ) -> BoxFuture<'a, Result<QueryResult, Error>> {
+        self.instant_of(source, tenant, (query, None), time, params)
+    }
+
+    /// Evaluates an instant query, which is parsed here unless it comes parsed.
+    pub fn instant_of<'a>(
+        &'a self,
+        source: &'a dyn SeriesSource,
+        tenant: &'a Tenant,
+        (query, parsed): (&'a str, Option<&'a ParsedQuery>),
+        time: TimeMs,
+        params: &'a Params,
+    ) -> BoxFuture<'a, Result<QueryResult, Error>> {
         Box::pin(async move {
             let steps = Steps::instant(time);
             steps.check(self.options.max_points)?;
             let parsing = debug_span!(target: TARGET, "parse");
-            let plan = self.plan_of(&parse(query)?, steps)?;
+            let plan = match parsed {
+                Some(ParsedQuery(expr)) => self.plan_of(expr, steps)?,
+                None => self.plan_of(&parse(query)?, steps)?,
+            };
             drop(parsing);
             let work = Work::new(&self.options, source, tenant, params, &plan, steps).await?;
             let (value, notes) = match &plan.root {

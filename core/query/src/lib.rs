@@ -49,7 +49,7 @@ mod syntax;
 
 pub use answer::{QueryResult, RangeSeries, Sample, SampleCounts, Value};
 pub use callees::{Callees, Node};
-pub use engine::{Engine, Params};
+pub use engine::{Engine, Params, ParsedQuery};
 pub use error::{Error, ErrorType};
 pub use fine::{FineHistogram, FineHistograms, HistogramSeries, HistogramSum, Statistic};
 pub use lineage::{Lineage, Source};

@@ -50,7 +50,10 @@ pub use shard::{
     ReadCounters, ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest,
     WindowVisitor,
 };
-pub use shard::{DayBytes, DerivedLabels, ListedData, ListingRequest, list};
+pub use shard::{
+    DayBytes, DerivedLabels, ListedData, ListingRequest, NameFilter, TenantContent, TenantSize,
+    TenantSizes, list,
+};
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;
 

@@ -17,6 +17,9 @@ impl<'a> MetricSelector<'a> {
     pub fn new(matchers: impl IntoIterator<Item = &'a Matcher>, naming: &'a Naming) -> Self {
         let names = matchers.into_iter().filter(|matcher| matcher.name() == METRIC_NAME).collect();
         let none = MetricSelector { names, naming, built_in: Default::default() };
+        if none.exact_name().is_some_and(|name| !naming.may_be_name(name)) {
+            return none;
+        }
         MetricSelector { built_in: Family::BUILT_IN.map(|family| none.search(&family)), ..none }
     }
 
@@ -53,7 +56,11 @@ impl<'a> MetricSelector<'a> {
 
     /// The family and the metric of a name that has to be equal.
     pub fn named(&self) -> Option<(Family, Metric)> {
-        self.naming.parse(self.names.iter().find(|matcher| matcher.op() == MatchOp::Equal)?.value())
+        self.naming.parse(self.exact_name()?)
+    }
+
+    fn exact_name(&self) -> Option<&'a str> {
+        Some(self.names.iter().find(|matcher| matcher.op() == MatchOp::Equal)?.value())
     }
 
     /// The families that may have selected metrics. One sum stands for all of them.
@@ -81,14 +88,17 @@ impl<'a> MetricSelector<'a> {
     }
 
     fn search(&self, family: &Family) -> Vec<Metric> {
-        let is_named = self.names.iter().any(|matcher| matcher.op() == MatchOp::Equal);
+        let is_named = self.exact_name().is_some();
         let unlisted = if is_named { family.unlisted_metrics() } else { &[] };
         let all = family.metrics().iter().chain(unlisted).copied();
         all.filter(|metric| self.matches(family, *metric)).collect()
     }
 
     fn matches(&self, family: &Family, metric: Metric) -> bool {
-        let name = self.naming.metric(family, metric);
-        self.names.iter().all(|matcher| matcher.matches(&name))
+        let passes = |name: &str| self.names.iter().all(|matcher| matcher.matches(name));
+        match self.exact_name() {
+            Some(name) => self.naming.is_name_of(name, family, metric) && passes(name),
+            None => passes(&self.naming.metric(family, metric)),
+        }
     }
 }

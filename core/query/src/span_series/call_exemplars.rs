@@ -17,6 +17,7 @@ use tributary_model::{
 };
 use tributary_store::{GroupSelector, MatchOp, Matcher, View};
 
+use super::nodes::Wanted;
 use super::reading::ReadRequest;
 use super::{SpanSeries, store_error};
 use crate::source::{ExemplarSet, Selection, SeriesExemplars, SourceError, TimeMs};
@@ -34,7 +35,7 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<ExemplarSet, SourceError> {
-        let shards = self.open_shards(selection).await?;
+        let shards = self.open_shards(selection, Wanted::Anything).await?;
         let request = ReadRequest {
             selection: selection.clone(),
             reading: self.reading(&shards, &selection.tenant, None),

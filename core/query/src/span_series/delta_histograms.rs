@@ -14,6 +14,7 @@ use tokio::task::{consume_budget, yield_now};
 use tributary_model::{Family, Group, GroupId, HistogramPart, Labels, NativeHistogram, Tenant};
 use tributary_store::View;
 
+use super::nodes::Wanted;
 use super::reading::{ReadRequest, Reading};
 use super::requested_series::RequestedSeries;
 use super::shard_reader::ShardReader;
@@ -54,7 +55,7 @@ impl SpanSeries {
         if incomplete.is_empty() {
             return Ok(answer);
         }
-        let shards = self.open_shards(selection).await?;
+        let shards = self.open_shards(selection, Wanted::Deltas).await?;
         // The counts have their timestamps already, so the completeness time does not matter.
         let reading = self.reading(&shards, &selection.tenant, None);
         let request = ReadRequest { selection: selection.clone(), reading };

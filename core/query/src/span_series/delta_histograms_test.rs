@@ -120,7 +120,7 @@ async fn pods_that_ended_on_earlier_days_are_not_read() {
 
     let source = source_of(&world, Options::default());
     let counters = Arc::new(ReadCounters::default());
-    let mut shards = source.open_shards(&last_minute()).await.expect("opens");
+    let mut shards = source.open_shards(&last_minute(), Wanted::Anything).await.expect("opens");
     shards.views.iter_mut().for_each(|view| view.set_counters(counters.clone()));
     let reading = source.reading(&shards, &Tenant::default(), None);
     let request = ReadRequest { selection: last_minute(), reading };

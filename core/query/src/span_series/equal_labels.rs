@@ -13,7 +13,7 @@ use tributary_model::{Field, METRIC_NAME, Naming, NativeHistogram, Tenant};
 use tributary_proto::link::Levels;
 use tributary_store::{MatchOp, Matcher, View};
 
-use super::nodes::{OpenShards, with_retries};
+use super::nodes::{OpenShards, Wanted, with_retries};
 use super::reading::ReadRequest;
 use super::{SpanSeries, selects_span_metrics, store_error};
 use crate::native_column::NativeColumn;
@@ -35,8 +35,9 @@ impl SpanSeries {
         if !counts_groups || !selects_span_metrics(&request.matchers, &self.options.naming) {
             return self.read_scan(request, false).await;
         }
-        let find =
-            || async { self.shared_labels(&self.open_shards(selection).await?, selection).await };
+        let find = || async {
+            self.shared_labels(&self.open_shards(selection, Wanted::Deltas).await?, selection).await
+        };
         let Some(label) = with_retries(|| Box::pin(find())).await?.pop_first() else {
             return self.read_scan(request, false).await;
         };

@@ -10,6 +10,7 @@ use futures::future::{try_join, try_join_all};
 use tributary_model::{Exemplar, Exemplars, Family, GroupId, Labels, Metric, SampleExemplar};
 use tributary_store::{GroupSelector, MatchOp, Matcher, View};
 
+use super::nodes::Wanted;
 use super::reading::{ReadRequest, Reading};
 use super::requested_series::{GroupSeries, RequestedSeries};
 use super::{SpanSeries, store_error};
@@ -27,7 +28,7 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<ExemplarSet, SourceError> {
-        let shards = self.open_shards(selection).await?;
+        let shards = self.open_shards(selection, Wanted::Anything).await?;
         let request = ReadRequest {
             selection: selection.clone(),
             reading: self.reading(&shards, &selection.tenant, None),

@@ -10,6 +10,7 @@ use tributary_store::{
     ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View, list,
 };
 
+use super::nodes::Wanted;
 use super::reading::{ReadRequest, Reading};
 use super::requested_series::RequestedSeries;
 use super::service_graph::LE;
@@ -36,7 +37,7 @@ impl SpanSeries {
     /// Lists all shards, without the series of the service graph.
     pub(super) async fn list(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
         let LabelsRequest { selection, subject, limit } = request;
-        let shards = self.open_shards(selection).await?;
+        let shards = self.open_shards(selection, Wanted::Anything).await?;
         let lists_bounds = match subject {
             ListingSubject::Names => false,
             ListingSubject::Values(label) => label == LE,

@@ -146,7 +146,7 @@ async fn reads(world: &World, selector: &str, subject: ListingSubject, limit: us
     let source = source_of(world);
     let selection = selection(selector, T, NOW);
     let counters = Arc::new(ReadCounters::default());
-    let mut shards = source.open_shards(&selection).await.expect("opens");
+    let mut shards = source.open_shards(&selection, Wanted::Anything).await.expect("opens");
     shards.views.iter_mut().for_each(|view| view.set_counters(counters.clone()));
     let reading = source.reading(&shards, &selection.tenant, None);
     let request = ReadRequest { selection, reading };

@@ -84,7 +84,7 @@ use self::history::{HistoryCaches, Route};
 use self::listing::has_stored_metric;
 #[cfg(feature = "fuzzing")]
 pub use self::nodes::fuzzing;
-use self::nodes::{OpenShards, with_retries};
+use self::nodes::{OpenShards, Wanted, with_retries};
 use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
@@ -145,6 +145,8 @@ pub struct Options {
     pub level: Arc<dyn Fn() -> u32 + Send + Sync>,
     /// Wraps these tasks, for example to count their memory.
     pub wrap_task: WrapTask,
+    /// Is called by each query that reads shards, so that its CPU time counts for its tenant.
+    pub charge: ChargeTenant,
 }
 
 impl Default for Options {
@@ -170,6 +172,7 @@ impl Default for Options {
             losses: Arc::new(|_, _, _| Vec::new()),
             level: Arc::new(|| Levels::SUPPORTED.newest),
             wrap_task: Arc::new(|task| task),
+            charge: Arc::new(|_| {}),
         }
     }
 }
@@ -183,6 +186,7 @@ pub type EdgeFeed = Arc<dyn Fn(EdgeId) -> Arc<Feed> + Send + Sync>;
 pub type UnhealedOutages = Arc<dyn Fn(&Tenant) -> BTreeMap<EdgeId, i64> + Send + Sync>;
 pub type RecordedFrom = Arc<dyn Fn(&Tenant, &[Matcher]) -> Option<Vec<Vec<Matcher>>> + Send + Sync>;
 pub type LossWarnings = Arc<dyn Fn(&Tenant, i64, i64) -> Vec<String> + Send + Sync>;
+pub type ChargeTenant = Arc<dyn Fn(&Tenant) + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Clone)]
@@ -285,7 +289,7 @@ impl SpanSeries {
         if selects_span_metrics(&selection.matchers, &self.options.naming) {
             NeedsLabelSets::Samples.report();
         }
-        let shards = self.open_shards(selection).await?;
+        let shards = self.open_shards(selection, Wanted::Series).await?;
         let request = ReadRequest {
             selection: selection.clone(),
             reading: self.reading(&shards, &selection.tenant, shards.complete_to),
@@ -310,7 +314,7 @@ impl SpanSeries {
         if self.has_only_spans {
             return Ok(SeriesSet::default());
         }
-        let shards = self.open_shards(selection).await?;
+        let shards = self.open_shards(selection, Wanted::Stored).await?;
         let reading = Reading::for_stored_series(&self.options.naming);
         let request = ReadRequest { selection: selection.clone(), reading };
         let mut series = self.read_shards(&shards, &request).await?;
@@ -397,7 +401,7 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
-        let shards = with_retries(|| Box::pin(self.open_shards(selection))).await?;
+        let shards = with_retries(|| Box::pin(self.open_shards(selection, Wanted::Deltas))).await?;
         // Without a watermark, nothing is known to be complete.
         Ok(Some(shards.complete_to.unwrap_or(TimeMs::MIN)))
     }

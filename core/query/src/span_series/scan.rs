@@ -19,7 +19,7 @@ use tributary_store::RetentionCutoffs;
 
 use super::SpanSeries;
 use super::boundaries::HOUR_MS;
-use super::nodes::with_retries;
+use super::nodes::{Wanted, with_retries};
 use super::sums::exact_name;
 use crate::eval::rollup_before;
 use crate::report::TARGET;
@@ -79,7 +79,7 @@ impl SpanSeries {
     ) -> Result<ScanResult, SourceError> {
         let mut cutoffs = RetentionCutoffs::default();
         if selection.start < self.clock.now_ms() - HOUR_MS {
-            cutoffs = self.open_shards(&selection).await?.cutoffs(&selection);
+            cutoffs = self.open_shards(&selection, Wanted::Deltas).await?.cutoffs(&selection);
             selection.start =
                 rollup_before(cutoffs, selection.start).map_or(selection.start, |end| end - 1);
         }

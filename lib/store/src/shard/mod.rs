@@ -47,6 +47,7 @@ mod task;
 mod writer;
 
 pub use apply::log_entry::{Answer, EntryContent, LogEntry};
+pub use model::contents::{NameFilter, TenantContent};
 pub(crate) use model::options::ShardOptions;
 pub use model::producers::Completeness;
 pub use model::read_counters::{ReadCounters, ReadCounts};
@@ -59,6 +60,7 @@ pub use read::listing::list;
 pub use read::listing::request::{DerivedLabels, ListedData, ListingRequest};
 pub use read::operation_sums::Precision;
 pub use read::sizes::DayBytes;
+pub use read::tenant_sizes::{TenantSize, TenantSizes};
 pub use read::windows::{WindowRequest, WindowVisitor};
 pub(crate) use storage::place::Place;
 pub use task::handle::ShardHandle;

@@ -13,4 +13,5 @@ mod operation_sums;
 mod refused_start;
 mod scrub;
 mod support;
+mod tenants;
 mod windows;

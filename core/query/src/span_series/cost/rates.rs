@@ -11,7 +11,7 @@ use crate::source::{
     TimeMs,
 };
 use crate::span_series::SpanSeries;
-use crate::span_series::nodes::with_retries;
+use crate::span_series::nodes::{Wanted, with_retries};
 use crate::span_series::rows::Rows;
 
 /// The function's values for each of [`TokenKind::ALL`].
@@ -51,7 +51,9 @@ impl Cost {
         };
         // The tokens are subtracted from each other, so all their reads have to end at the same time.
         let selection = request.selection();
-        let shards = with_retries(|| Box::pin(self.tokens.open_shards(&selection))).await?;
+        let shards =
+            with_retries(|| Box::pin(self.tokens.open_shards(&selection, Wanted::Anything)))
+                .await?;
         self.tokens.held_at = held_at.into_iter().chain(shards.complete_to).min();
         drop(shards);
         let mut notes = SeriesSet::default();

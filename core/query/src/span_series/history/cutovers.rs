@@ -16,7 +16,7 @@ use crate::source::{
 };
 use crate::span_series::SpanSeries;
 use crate::span_series::boundaries::{Boundaries, HOUR_MS};
-use crate::span_series::nodes::with_retries;
+use crate::span_series::nodes::{Wanted, with_retries};
 use crate::steps::Steps;
 
 /// The usual width of a window.
@@ -111,7 +111,7 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<Boundaries, SourceError> {
-        let shards = with_retries(|| Box::pin(self.open_shards(selection))).await?;
+        let shards = with_retries(|| Box::pin(self.open_shards(selection, Wanted::Deltas))).await?;
         let layouts =
             shards.views.iter().flat_map(|of| of.layouts_with_last_use(&selection.tenant));
         let latest = layouts.max_by_key(|(used_ms, _)| *used_ms);

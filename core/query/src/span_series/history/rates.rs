@@ -26,7 +26,7 @@ use crate::source::{
     AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SampleFunction,
     SourceError, TimeMs,
 };
-use crate::span_series::nodes::with_retries;
+use crate::span_series::nodes::{Wanted, with_retries};
 use crate::span_series::requested_series::RequestedSeries;
 use crate::span_series::rows::Rows;
 use crate::span_series::service_graph::LE;
@@ -111,7 +111,9 @@ impl History {
 
     /// The tenant's present bounds.
     pub(super) async fn bounds_ns(&self) -> Result<Vec<u64>, SourceError> {
-        let shards = with_retries(|| Box::pin(self.spans.open_shards(&self.selection))).await?;
+        let shards =
+            with_retries(|| Box::pin(self.spans.open_shards(&self.selection, Wanted::Anything)))
+                .await?;
         Ok(self.spans.reading(&shards, &self.selection.tenant, None).bounds_ns.to_vec())
     }
 
@@ -163,7 +165,9 @@ impl History {
         only_complete: bool,
         held_at: Option<TimeMs>,
     ) -> Result<Vec<TimeMs>, SourceError> {
-        let shards = with_retries(|| Box::pin(self.spans.open_shards(&self.selection))).await?;
+        let shards =
+            with_retries(|| Box::pin(self.spans.open_shards(&self.selection, Wanted::Anything)))
+                .await?;
         let complete_to =
             shards.complete_to.unwrap_or(TimeMs::MIN).min(held_at.unwrap_or(TimeMs::MAX));
         let complete_to = only_complete.then_some(complete_to);

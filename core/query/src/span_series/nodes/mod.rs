@@ -20,6 +20,7 @@ mod packed_rows;
 mod requests;
 mod samples;
 mod serve;
+mod wanted;
 
 use std::sync::Arc;
 
@@ -34,6 +35,7 @@ use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, TimeRange, View};
 
 use self::answers::{AnswerError, ShardState};
+pub(super) use self::wanted::Wanted;
 use super::lag::{AwaitedData, Lag};
 use super::reading::{ReadRequest, Reading, present_bounds, used_bounds};
 use super::sums::{DeletedServices, NodeSums, SumsRequest};
@@ -46,7 +48,10 @@ const ATTEMPTS: usize = 3;
 
 /// All shards at the beginning of a query.
 pub(super) struct OpenShards {
+    /// The shards of this node that may have some of the wanted data.
     pub(super) views: Vec<View>,
+    /// Its other shards.
+    skipped: Vec<View>,
     pub(super) parts: Vec<NodePart>,
     pub(super) warnings: Vec<String>,
     /// The time up to which the answer is complete. `None` if a shard has no watermark yet.
@@ -78,7 +83,8 @@ impl OpenShards {
     pub(super) fn completeness(&self) -> impl Iterator<Item = Completeness> {
         let others = self.parts.iter().flat_map(|part| &part.states);
         let others = others.map(|state| state.completeness.clone());
-        self.views.iter().map(|view| self.awaited.relevant(&view.completeness())).chain(others)
+        let own = self.views.iter().chain(&self.skipped);
+        own.map(|view| self.awaited.relevant(&view.completeness())).chain(others)
     }
 
     /// The deletes that overlap a time range, which must be that with which the shards were opened.
@@ -90,7 +96,8 @@ impl OpenShards {
 
     /// The latest cutoffs: shards receive new ones one after the other.
     pub(super) fn cutoffs(&self, selection: &Selection) -> RetentionCutoffs {
-        let own = self.views.iter().map(|view| view.cutoffs(&selection.tenant));
+        let own = self.views.iter().chain(self.skipped.first());
+        let own = own.map(|view| view.cutoffs(&selection.tenant));
         let others = self.parts.iter().flat_map(|part| &part.states).map(|state| state.cutoffs);
         own.chain(others).max_by_key(|cutoffs| cutoffs.raw_ms).unwrap_or_default()
     }
@@ -107,7 +114,9 @@ impl SpanSeries {
     pub(super) async fn open_shards(
         &self,
         selection: &Selection,
+        wanted: Wanted,
     ) -> Result<OpenShards, SourceError> {
+        (self.options.charge)(&selection.tenant);
         let now_ms = self.clock.now_ms();
         let mut not_awaited = (self.options.outside_scope)(&selection.tenant);
         not_awaited.extend((self.options.not_awaited)());
@@ -116,9 +125,23 @@ impl SpanSeries {
         let lag = Lag::of(shards.completeness(), selection, now_ms, &self.options);
         shards.complete_to = lag.complete_to;
         shards.warnings.extend(lag.warnings);
+        let is_wanted = wanted.test(selection, &self.options.naming);
+        for view in std::mem::take(&mut shards.skipped) {
+            if view
+                .tenant_content(&selection.tenant)
+                .await
+                .is_some_and(|content| is_wanted(&content))
+            {
+                shards.views.push(view);
+            } else {
+                shards.skipped.push(view);
+            }
+        }
+        self.limit_reads(&mut shards.views);
         Ok(shards)
     }
 
+    /// All shards of this node count as skipped in the result.
     #[instrument(target = TARGET, name = "open", level = "debug", skip_all)]
     pub(super) async fn open_shards_for(
         &self,
@@ -146,7 +169,6 @@ impl SpanSeries {
         // still lagged.
         let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
         let (mut views, mut failed) = self.store.views_and_failures();
-        self.limit_reads(&mut views);
         let others = others.map(|(others, mut elsewhere)| {
             // A replica may have been deleted in between.
             let lacks_view =
@@ -160,7 +182,8 @@ impl SpanSeries {
             others.filter(|(_, elsewhere)| !elsewhere.is_empty() || self.is_shared)
         else {
             return Ok(OpenShards {
-                views,
+                views: Vec::new(),
+                skipped: views,
                 parts: Vec::new(),
                 warnings: missing(&failed),
                 complete_to: None,
@@ -192,7 +215,14 @@ impl SpanSeries {
         }
         let parts = parts.into_iter().map(|opened| NodePart::new(others, opened));
         let parts = parts.collect::<Result<_, _>>()?;
-        Ok(OpenShards { views, parts, warnings, complete_to: None, awaited })
+        Ok(OpenShards {
+            views: Vec::new(),
+            skipped: views,
+            parts,
+            warnings,
+            complete_to: None,
+            awaited,
+        })
     }
 
     pub(super) async fn series_of_others(

@@ -17,7 +17,7 @@ use crate::source::SourceError;
 use crate::span_series::call_exemplars::call_exemplars_in;
 use crate::span_series::equal_labels::fields_in;
 use crate::span_series::exemplars::exemplars_in;
-use crate::span_series::reading::recent_bounds;
+use crate::span_series::reading::{ReadRequest, recent_bounds};
 use crate::span_series::samples::sample_aggregates_for_other;
 use crate::span_series::statistics::statistics_in;
 use crate::span_series::sums::{DeletedServices, sums_for_other};
@@ -95,7 +95,8 @@ impl SpanSeries {
                 }))
             }
             request::Kind::Series(request) => {
-                let request = request.try_into().map_err(invalid)?;
+                let request = ReadRequest::try_from(request).map_err(invalid)?;
+                (self.options.charge)(&request.selection.tenant);
                 let part = self.read_views(&views, &request).await?;
                 answers::write_series(&part)
             }

@@ -32,6 +32,7 @@ use tributary_store::{Matcher, View};
 use self::job::Job;
 #[cfg(feature = "fuzzing")]
 pub(super) use self::outputs::Outputs;
+use super::nodes::Wanted;
 use super::reading::Reading;
 use super::requested_series::RequestedSeries;
 use super::{Options, SpanSeries};
@@ -68,7 +69,7 @@ impl SpanSeries {
         &self,
         request: &ScanRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let shards = self.open_shards(&request.selection()).await?;
+        let shards = self.open_shards(&request.selection(), Wanted::Series).await?;
         let reading = self.reading(&shards, &request.tenant, None);
         let request = ShardsRequest { samples: request.clone(), reading };
         let job = Job::new(request.clone(), &self.options);
@@ -92,6 +93,7 @@ pub(super) async fn sample_aggregates_for_other(
     options: &Options,
     views: Vec<View>,
 ) -> Result<PartialAggregates, SourceError> {
+    (options.charge)(&request.samples.tenant);
     let job = Job::new(request, options);
     Arc::clone(&job).read(views).await?;
     Ok(job.take_outputs().into_partial().await)

@@ -16,7 +16,7 @@ use super::request::{Content, Origin, SumsRequest, Target};
 use crate::report::TARGET;
 use crate::scan::TopK;
 use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
-use crate::span_series::nodes::OpenShards;
+use crate::span_series::nodes::{OpenShards, Wanted};
 use crate::span_series::reading::Reading;
 use crate::span_series::{Options, SpanSeries, resolution, task};
 
@@ -46,7 +46,7 @@ impl<'a> SumsReader<'a> {
         request: &AggregateRequest,
     ) -> Result<Self, SourceError> {
         let selection = request.selection();
-        let shards = source.open_shards(&selection).await?;
+        let shards = source.open_shards(&selection, Wanted::Deltas).await?;
         Ok(SumsReader {
             source,
             reading: source.reading(&shards, &request.tenant, shards.complete_to),
@@ -167,6 +167,7 @@ pub(in crate::span_series) async fn sums_for_other(
     options: &Options,
     views: Vec<View>,
 ) -> Result<NodeSums, SourceError> {
+    (options.charge)(&request.aggregate.tenant);
     let job = Job::new(request, options, &views, true)?;
     Ok(match lacking_label_of(&job).await? {
         Some(label) => NodeSums::LackingLabel(label),

@@ -189,6 +189,7 @@ impl ShardState {
     fn register(&mut self, options: &ShardOptions, tenant: &Tenant, tenant_batch: &TenantBatch) {
         #[cfg(feature = "testing")]
         assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
+        self.view.contents.add(tenant, tenant_batch);
         tenant_batch.ingested.add_to(tenant, Arc::make_mut(&mut self.view.data_mut().ingested));
         tenant_batch.ingested.days().for_each(|day| self.active_series.touch(tenant, day));
         for IndexEntry { series_ref, day, .. } in tenant_batch.pending_index.iter() {
@@ -292,7 +293,7 @@ impl ShardState {
     pub(crate) fn set_snapshot(&mut self, snapshot: Arc<dyn Snapshot>, catalogue: Arc<Catalogue>) {
         let data = self.view.data_mut();
         if !Arc::ptr_eq(&data.catalogue, &catalogue) {
-            data.index_cache.retain_runs_of(&catalogue);
+            data.index_cache.remove_runs(&data.catalogue.parts_removed_in(&catalogue));
         }
         data.snapshot = snapshot;
         data.catalogue = catalogue;

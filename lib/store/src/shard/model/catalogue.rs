@@ -1,7 +1,7 @@
 //! The catalogue: the descriptions of all runs of a shard. Queries find in it what to read, and the
 //! writer what to compact.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -12,26 +12,64 @@ use crate::family::Day;
 use crate::run::{Content, Run, SeriesKind, Slice, Stream};
 use crate::shard::model::tombstones::TombstoneSet;
 
-/// A copy shares the lists that it does not change. Each list is sorted by period, and within a
-/// period by age.
+/// A copy shares the tenants and the lists that it does not change. Each list is sorted by period,
+/// and within a period by age.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Catalogue(BTreeMap<Tenant, BTreeMap<Content, Arc<Vec<Run>>>>);
+pub(crate) struct Catalogue(BTreeMap<Tenant, Arc<TenantRuns>>);
+
+#[derive(Clone, Debug, Default)]
+struct TenantRuns {
+    lists: BTreeMap<Content, Arc<Vec<Run>>>,
+    /// The size of all their streams.
+    stored_bytes: u64,
+}
 
 impl Catalogue {
     pub(crate) fn insert(&mut self, tenant: &Tenant, run: Run) {
-        let tenant_runs = self.0.entry(tenant.clone()).or_default();
-        let runs = Arc::make_mut(tenant_runs.entry(run.content).or_default());
+        let tenant_runs = Arc::make_mut(self.0.entry(tenant.clone()).or_default());
+        tenant_runs.stored_bytes += run.stream_bytes.iter().sum::<u64>();
+        let runs = Arc::make_mut(tenant_runs.lists.entry(run.content).or_default());
         let order = |run: &Run| (run.start_ms, run.last_checkpoint, run.number);
         runs.insert(runs.partition_point(|other| order(other) < order(&run)), run);
     }
 
     pub(crate) fn remove(&mut self, tenant: &Tenant, run: &Run) {
-        let Some(tenant_runs) = self.0.get_mut(tenant) else { return };
-        if let Some(runs) = tenant_runs.get_mut(&run.content) {
-            Arc::make_mut(runs).retain(|other| other.number != run.number);
+        let Some(tenant_runs) = self.0.get_mut(tenant).map(Arc::make_mut) else { return };
+        if let Some(runs) = tenant_runs.lists.get_mut(&run.content) {
+            for removed in Arc::make_mut(runs).extract_if(.., |other| other.number == run.number) {
+                tenant_runs.stored_bytes -= removed.stream_bytes.iter().sum::<u64>();
+            }
         }
-        tenant_runs.retain(|_, runs| !runs.is_empty());
-        self.0.retain(|_, tenant_runs| !tenant_runs.is_empty());
+        tenant_runs.lists.retain(|_, runs| !runs.is_empty());
+        if tenant_runs.lists.is_empty() {
+            self.0.remove(tenant);
+        }
+    }
+
+    /// Each tenant with the number of its runs, and their size in bytes.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Tenant, usize, u64)> {
+        self.0.iter().map(|(tenant, of)| {
+            (tenant, of.lists.values().map(|runs| runs.len()).sum(), of.stored_bytes)
+        })
+    }
+
+    /// The numbers of the index parts that a later catalogue no longer has. Only the lists that
+    /// have changed are compared.
+    pub(crate) fn parts_removed_in(&self, later: &Catalogue) -> BTreeSet<u64> {
+        let mut removed = BTreeSet::new();
+        for (tenant, before) in &self.0 {
+            if later.0.get(tenant).is_some_and(|after| Arc::ptr_eq(before, after)) {
+                continue;
+            }
+            for (content, parts) in before.lists.iter().filter(|(content, _)| content.is_index()) {
+                let after = later.runs(tenant, *content);
+                if !std::ptr::eq(parts.as_slice(), after) {
+                    removed.extend(parts.iter().map(|part| part.number));
+                    after.iter().for_each(|part| _ = removed.remove(&part.number));
+                }
+            }
+        }
+        removed
     }
 
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &Tenant> {
@@ -48,11 +86,11 @@ impl Catalogue {
         &'a self,
         tenant: &Tenant,
     ) -> impl Iterator<Item = &'a [Run]> + use<'a> {
-        self.0.get(tenant).into_iter().flat_map(BTreeMap::values).map(|runs| runs.as_slice())
+        self.0.get(tenant).into_iter().flat_map(|of| of.lists.values()).map(|runs| runs.as_slice())
     }
 
     pub(crate) fn runs(&self, tenant: &Tenant, content: Content) -> &[Run] {
-        let runs = self.0.get(tenant).and_then(|tenant_runs| tenant_runs.get(&content));
+        let runs = self.0.get(tenant).and_then(|tenant_runs| tenant_runs.lists.get(&content));
         runs.map_or(&[], |runs| runs.as_slice())
     }
 

@@ -13,7 +13,6 @@ use tributary_model::Tenant;
 
 use crate::index::{Directory, MemberRow, TermRow};
 use crate::metrics::StoreMetrics;
-use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::kept_listing::KeptListing;
 
 /// The memory of an entry besides its content, such as its slot in the cache.
@@ -101,12 +100,13 @@ impl IndexCache {
 
     /// Drops the rows of runs that were merged or have expired. Otherwise they would fill the
     /// cache, however little of the index is in use.
-    pub(crate) fn retain_runs_of(&self, catalogue: &Catalogue) {
-        let runs = catalogue.all().flat_map(|(_, runs)| runs);
-        let numbers = BTreeSet::from_iter(runs.map(|run| run.number));
+    pub(crate) fn remove_runs(&self, numbers: &BTreeSet<u64>) {
+        if numbers.is_empty() {
+            return;
+        }
         self.change(|entries| {
             entries.retain(|key, _| match key {
-                CacheKey::Row { run, .. } => numbers.contains(run),
+                CacheKey::Row { run, .. } => !numbers.contains(run),
                 CacheKey::Listing(_) => true,
             });
         });

@@ -4,6 +4,7 @@
 pub(crate) mod active_series;
 pub(crate) mod catalogue;
 pub(crate) mod checkpoint;
+pub(crate) mod contents;
 pub(crate) mod damage;
 pub(crate) mod entries;
 pub(crate) mod error;

@@ -16,6 +16,7 @@ use crate::delete::TimeRange;
 use crate::family::{CutoffsByTenant, DAY_MS, Damaged, Day, RetentionCutoffs, TimePartition};
 use crate::run::{Run, Slice};
 use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::contents::Contents;
 use crate::shard::model::damage::Damage;
 use crate::shard::model::entries::{EntryReader, FoundEntry};
 use crate::shard::model::head::Head;
@@ -44,6 +45,7 @@ pub struct ViewData {
     /// The runs in the snapshot.
     pub(crate) catalogue: Arc<Catalogue>,
     pub(crate) index_cache: Arc<IndexCache>,
+    pub(crate) contents: Arc<Contents>,
     /// Data that is not in the snapshot yet.
     pub(crate) head: Head,
     pub(crate) layouts: Arc<Layouts>,
@@ -178,6 +180,11 @@ impl View {
     /// The times before which the tenant's data has expired.
     pub fn cutoffs(&self, tenant: &Tenant) -> RetentionCutoffs {
         self.cutoffs.get(tenant).copied().unwrap_or_default()
+    }
+
+    /// Whether the tenant's cutoffs are as far as these would move them.
+    pub fn has_cutoffs(&self, tenant: &Tenant, cutoffs: RetentionCutoffs) -> bool {
+        self.cutoffs(tenant).moved(cutoffs) == self.cutoffs(tenant)
     }
 
     /// Whether a delete affects the group, so that it may have no visible data left.

@@ -39,6 +39,9 @@ impl View {
         naming: &Naming,
         range: (i64, i64),
     ) -> tributary_disk::Result<EncodedGroups> {
+        if !self.contents.get(tenant).is_some_and(|content| content.has_aggregates) {
+            return Ok(EncodedGroups::default());
+        }
         let of_family =
             Matcher::new(METRIC_NAME, MatchOp::Equal, family.key()).expect("it is no pattern");
         let matchers = Vec::from_iter(matchers.iter().copied().chain([&of_family]));

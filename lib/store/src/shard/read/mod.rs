@@ -2,6 +2,7 @@
 
 mod aggregates;
 pub(crate) mod cardinality;
+mod content;
 mod day_index;
 pub(crate) mod delta_columns;
 #[cfg(feature = "testing")]
@@ -16,4 +17,5 @@ pub(crate) mod operation_sums;
 mod presence;
 mod samples;
 pub(crate) mod sizes;
+pub(crate) mod tenant_sizes;
 pub(crate) mod windows;

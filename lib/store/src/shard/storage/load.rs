@@ -11,6 +11,7 @@ use crate::family::commit::{CheckpointRow, StateRow};
 use crate::metrics::StoreMetrics;
 use crate::run::RunRows;
 use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::contents::Contents;
 use crate::shard::model::entries::EntryReader;
 use crate::shard::model::head::Head;
 use crate::shard::model::index_cache::IndexCache;
@@ -84,6 +85,7 @@ pub(crate) async fn load(
     cutoffs.iter().for_each(|(tenant, cutoffs)| deletes.remove_expired(tenant, *cutoffs));
     let view = View::new(ViewData {
         snapshot,
+        contents: Arc::new(Contents::new(&catalogue, &layouts)),
         catalogue: Arc::new(catalogue),
         index_cache: Arc::new(IndexCache::new(options.index_cache_bytes, metrics)),
         head: Head::default(),

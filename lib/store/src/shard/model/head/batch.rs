@@ -14,7 +14,7 @@ use tributary_model::{
     LimitExceeded, Point, REFERENCE_BYTES, Section, Tenant, WindowEnd, points_bytes, sections,
 };
 
-use super::pending_index::{MetricFilter, PendingIndex};
+use super::pending_index::PendingIndex;
 use super::samples::SampleBatch;
 use crate::definition::SeriesRef;
 use crate::family::Day;
@@ -28,7 +28,6 @@ pub(crate) struct HeadBatch {
     /// Sorted by tenant.
     tenants: Vec<(Tenant, TenantBatch)>,
     bytes: usize,
-    pending_metrics: MetricFilter,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -206,14 +205,7 @@ impl HeadBatch {
         merged
     }
 
-    pub(super) fn pending_metrics(&self) -> &MetricFilter {
-        &self.pending_metrics
-    }
-
     fn measure(&mut self) {
-        for (_, tenant_batch) in &self.tenants {
-            self.pending_metrics.add(tenant_batch.pending_index.metrics());
-        }
         self.bytes = self.tenants.iter().map(|(_, tenant_batch)| tenant_batch.bytes()).sum();
     }
 
@@ -322,7 +314,7 @@ impl TenantBatch {
         }
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let exemplars = self.exemplars.values().map(|all| NODE_BYTES * (1 + all.len()));
         let deltas = self.layouts.iter().map(LayoutBatch::bytes);
         NODE_BYTES

@@ -19,7 +19,6 @@ mod pending_index;
 mod samples;
 
 pub(crate) use batch::{BatchCursor, HeadBatch, TenantBatch};
-use pending_index::MetricFilter;
 pub(crate) use pending_index::{IndexEntry, Outline};
 pub(crate) use samples::HeadPoints;
 
@@ -27,8 +26,6 @@ pub(crate) use samples::HeadPoints;
 pub(crate) struct Head {
     batches: Arc<Vec<Arc<HeadBatch>>>,
     bytes: usize,
-    /// The metrics of the stored series that are not in the index yet, of all tenants.
-    pending_metrics: MetricFilter,
 }
 
 /// Number of batches above which neighbours are merged.
@@ -68,8 +65,6 @@ impl Head {
 
     fn measure(&mut self) {
         self.bytes = self.batches.iter().map(|batch| batch.bytes()).sum();
-        self.pending_metrics = MetricFilter::default();
-        self.batches.iter().for_each(|batch| self.pending_metrics.add(batch.pending_metrics()));
     }
 
     /// The pending entries of a tenant's stored series. With the name of a metric, most series of
@@ -79,9 +74,7 @@ impl Head {
         tenant: &'a Tenant,
         metric: Option<&'a str>,
     ) -> impl Iterator<Item = IndexEntry<'a>> {
-        let may_have = metric.is_none_or(|name| self.pending_metrics.may_contain(name));
-        let batches = may_have.then(|| self.for_tenant(tenant)).into_iter().flatten();
-        batches.flat_map(move |batch| batch.pending_index.series(metric))
+        self.for_tenant(tenant).flat_map(move |batch| batch.pending_index.series(metric))
     }
 
     /// The pending entries of a tenant's groups in some ranges of ids.
@@ -97,6 +90,12 @@ impl Head {
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The memory of each tenant's part of each batch, in bytes.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Tenant, usize)> {
+        let parts = self.batches.iter().flat_map(|batch| batch.tenants());
+        parts.map(|(tenant, tenant_batch)| (tenant, tenant_batch.bytes()))
     }
 
     /// Size of the batches that were applied after the first `applied` entries.

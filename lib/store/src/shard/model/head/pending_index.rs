@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::definition::{Definition, SeriesRef};
 use crate::family::Day;
+use crate::shard::model::contents::NameFilter;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {
@@ -24,33 +25,8 @@ pub(crate) struct PendingIndex {
     label_fields: BTreeSet<String>,
     /// The days on which it has groups.
     days_of_groups: BTreeSet<Day>,
-    metrics: MetricFilter,
-}
-
-/// A Bloom filter of the metric names of stored series. Each query of span metrics also looks for
-/// stored series with that name, in all batches of all shards, and mostly there are none.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct MetricFilter([u64; 8]);
-
-impl MetricFilter {
-    pub(crate) fn may_contain(&self, metric: &str) -> bool {
-        let (word, bits) = Self::position(metric.as_bytes());
-        self.0[word] & bits == bits
-    }
-
-    pub(super) fn add(&mut self, other: &MetricFilter) {
-        self.0.iter_mut().zip(other.0).for_each(|(word, more)| *word |= more);
-    }
-
-    fn insert(&mut self, metric: &[u8]) {
-        let (word, bits) = Self::position(metric);
-        self.0[word] |= bits;
-    }
-
-    fn position(metric: &[u8]) -> (usize, u64) {
-        let [word, first, second, ..] = xxh3_64(metric).to_le_bytes();
-        (usize::from(word % 8), 1 << (first % 64) | 1 << (second % 64))
-    }
+    /// The metric names of its stored series.
+    metrics: NameFilter,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -163,7 +139,7 @@ impl PendingIndex {
             }
             SeriesRef::Series(_) => {
                 let (metric, outline) = read_series(definition);
-                self.metrics.insert(metric);
+                self.metrics.add(NameFilter::for_name(metric));
                 (key_of(metric), (outline, 0))
             }
         };
@@ -182,7 +158,7 @@ impl PendingIndex {
         let (offset, _) = self.push_definitions(&later.definitions);
         self.indexed_bytes += later.indexed_bytes;
         self.days_of_groups.extend(&later.days_of_groups);
-        self.metrics.add(&later.metrics);
+        self.metrics.add(later.metrics);
         self.label_fields.extend(later.label_fields.iter().cloned());
         self.entries.extend(later.entries.iter().map(|entry| PackedEntry {
             begin: offset + entry.begin,
@@ -205,8 +181,8 @@ impl PendingIndex {
         self.entries.len()
     }
 
-    pub(super) fn metrics(&self) -> &MetricFilter {
-        &self.metrics
+    pub(crate) fn metrics(&self) -> NameFilter {
+        self.metrics
     }
 
     pub(crate) fn has_groups_on(&self, days: &RangeInclusive<Day>) -> bool {

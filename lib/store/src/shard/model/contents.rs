@@ -1,0 +1,131 @@
+//! A summary of what each tenant has in a shard, by which a query skips the shards that have nothing
+//! for it (decision 0125).
+//!
+//! It only grows while the shard is open, so all views share it. It may claim data that is gone,
+//! but never lacks any.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use tributary_model::{Family, Tenant};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::definition::SeriesRef;
+use crate::family::DAY_MS;
+use crate::run::{Content, SeriesKind};
+use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::head::TenantBatch;
+use crate::shard::model::view::Layouts;
+
+#[derive(Default)]
+pub(crate) struct Contents(Mutex<BTreeMap<Tenant, TenantContent>>);
+
+#[derive(Clone, Copy, Debug)]
+pub struct TenantContent {
+    /// Whether it has deltas of spans or of OTLP metrics.
+    pub has_groups: bool,
+    pub has_otlp_counters: bool,
+    /// A service has its aggregates in only one of the shards that have its label sets.
+    pub(crate) has_aggregates: bool,
+    /// The metrics of the stored series that have samples after `metrics_from_ms`.
+    pub(crate) metrics: NameFilter,
+    pub(crate) metrics_from_ms: i64,
+    /// Whether `metrics` still lacks those that were on disk when the shard was opened.
+    pub(crate) lacks_old_metrics: bool,
+}
+
+/// A Bloom filter of metric names. It is made for a small tenant, which has few of them in a shard.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NameFilter(u128);
+
+impl Contents {
+    /// The summary of a shard that has just been opened.
+    pub(crate) fn new(catalogue: &Catalogue, layouts: &Layouts) -> Self {
+        let mut all = BTreeMap::<Tenant, TenantContent>::new();
+        for (tenant, _) in layouts.keys() {
+            all.entry(tenant.clone()).or_default().has_groups = true;
+        }
+        for tenant in catalogue.tenants() {
+            let content = all.entry(tenant.clone()).or_default();
+            let groups = catalogue.runs(tenant, Content::Index(SeriesKind::Groups));
+            content.has_otlp_counters = groups.iter().any(|part| part.has_otlp_counters);
+            content.has_aggregates = [Content::Index, Content::MonthIndex]
+                .iter()
+                .any(|index| !catalogue.runs(tenant, index(SeriesKind::Aggregates)).is_empty());
+            if let Some(last) = catalogue.runs(tenant, Content::Index(SeriesKind::Series)).last() {
+                content.metrics_from_ms = last.start_ms.saturating_sub(DAY_MS);
+                content.lacks_old_metrics = true;
+            }
+        }
+        Contents(Mutex::new(all))
+    }
+
+    /// `None` if the tenant has nothing in the shard.
+    pub(crate) fn get(&self, tenant: &Tenant) -> Option<TenantContent> {
+        self.0.lock().get(tenant).copied()
+    }
+
+    /// Adds a batch. Whatever is not in its pending index has been in an earlier one, or was on disk.
+    pub(crate) fn add(&self, tenant: &Tenant, batch: &TenantBatch) {
+        let mut has_otlp_counters = false;
+        let mut has_aggregates = false;
+        for entry in batch.pending_index.iter() {
+            if let SeriesRef::Group(id) = entry.series_ref {
+                has_otlp_counters |= Family::from_encoded(entry.definition) == Some(Family::Otlp);
+                has_aggregates |= id.is_aggregate();
+            }
+        }
+        let mut all = self.0.lock();
+        let content = all.entry(tenant.clone()).or_default();
+        content.has_groups |= !batch.layouts.is_empty();
+        content.has_otlp_counters |= has_otlp_counters;
+        content.has_aggregates |= has_aggregates;
+        content.metrics.add(batch.pending_index.metrics());
+    }
+
+    pub(crate) fn add_old_metrics(&self, tenant: &Tenant, metrics: NameFilter) -> TenantContent {
+        let mut all = self.0.lock();
+        let content = all.entry(tenant.clone()).or_default();
+        content.metrics.add(metrics);
+        content.lacks_old_metrics = false;
+        *content
+    }
+}
+
+impl TenantContent {
+    /// Whether a stored series with this metric name may have samples after a time.
+    pub fn may_have_metric(&self, name: NameFilter, after_ms: i64) -> bool {
+        self.lacks_old_metrics || after_ms < self.metrics_from_ms || self.metrics.contains(name)
+    }
+}
+
+impl Default for TenantContent {
+    fn default() -> Self {
+        TenantContent {
+            has_groups: false,
+            has_otlp_counters: false,
+            has_aggregates: false,
+            metrics: NameFilter::default(),
+            metrics_from_ms: i64::MIN,
+            lacks_old_metrics: false,
+        }
+    }
+}
+
+impl NameFilter {
+    pub(crate) const FULL: NameFilter = NameFilter(u128::MAX);
+
+    /// The filter that has only this name.
+    pub fn for_name(name: &[u8]) -> Self {
+        let [first, second, ..] = xxh3_64(name).to_le_bytes();
+        NameFilter(1 << (first % 128) | 1 << (second % 128))
+    }
+
+    pub(crate) fn contains(self, other: NameFilter) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    pub(crate) fn add(&mut self, other: NameFilter) {
+        self.0 |= other.0;
+    }
+}

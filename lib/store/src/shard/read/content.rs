@@ -1,0 +1,45 @@
+//! Tells a query what a tenant has in a shard, before it searches there.
+
+use tributary_model::{METRIC_NAME, Tenant};
+
+use crate::matcher::{MatchOp, Matcher};
+use crate::run::SeriesKind;
+use crate::shard::model::contents::{NameFilter, TenantContent};
+use crate::shard::model::view::View;
+
+/// A tenant with more series in the index of its last days is taken to have every metric.
+const MAX_READ_SERIES: u64 = 4096;
+
+impl View {
+    /// `None` if the tenant has nothing in this shard. The first call after the shard was opened may
+    /// read the index.
+    pub async fn tenant_content(&self, tenant: &Tenant) -> Option<TenantContent> {
+        let content = self.contents.get(tenant)?;
+        if !content.lacks_old_metrics {
+            return Some(content);
+        }
+        // After an error the content still claims every metric, so the search meets that error too.
+        let old = Box::pin(self.metrics_after(tenant, content.metrics_from_ms)).await;
+        Some(old.map_or(content, |old| self.contents.add_old_metrics(tenant, old)))
+    }
+
+    async fn metrics_after(
+        &self,
+        tenant: &Tenant,
+        from_ms: i64,
+    ) -> tributary_disk::Result<NameFilter> {
+        let days = self.retained_days(tenant, SeriesKind::Series, (from_ms, i64::MAX));
+        let parts =
+            days.iter().flat_map(|days| self.catalogue.parts_of(tenant, SeriesKind::Series, days));
+        if parts.map(|part| part.entries).sum::<u64>() > MAX_READ_SERIES {
+            return Ok(NameFilter::FULL);
+        }
+        let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
+        let mut metrics = NameFilter::default();
+        for labels in self.find_series(tenant, &[&has_name], from_ms, i64::MAX).await?.values() {
+            let name = labels.get(METRIC_NAME).unwrap_or_default();
+            metrics.add(NameFilter::for_name(name.as_bytes()));
+        }
+        Ok(metrics)
+    }
+}
