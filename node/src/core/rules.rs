@@ -44,7 +44,8 @@ pub(super) fn evaluation_options(process: &Process) -> Options {
     Options {
         naming: config.span_metric_names.naming(),
         external: External { url, labels: Labels::from_pairs(&config.rules.external_labels) },
-        max_points: process.budgets().max_points(),
+        slots: process.budgets().rule_slots(config.query.thread_count()),
+        max_points: process.budgets().max_rule_points(),
         incidents_bytes: process.budgets().incidents_bytes,
         prometheus_semantics: config.query.prometheus_semantics,
         slow_queries: SlowQueries::new(slow_from, process.access()),

@@ -161,7 +161,8 @@ impl ClusterStatus {
             to: id_text(to),
             relay: relay.map(id_text).unwrap_or_default(),
         });
-        let RulesHealth { lag_ms: rules_lag_ms, notification_problems } = self.rules.health();
+        let RulesHealth { lag_ms: rules_lag_ms, notification_problems, lagging_tenants } =
+            self.rules.health();
         StatusResponse {
             shards,
             cores: vec![CoreStatus {
@@ -181,7 +182,7 @@ impl ClusterStatus {
                 .into_iter()
                 .map(|edge| EdgeStatus { core: name.clone(), ..edge })
                 .collect(),
-            warnings: Vec::from_iter(about_past_revert(&self.cluster)),
+            warnings: about_past_revert(&self.cluster).into_iter().chain(lagging_tenants).collect(),
             ..StatusResponse::default()
         }
     }

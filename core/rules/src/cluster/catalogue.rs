@@ -5,10 +5,10 @@
 //! one of them does not wait.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
-use tributary_model::{METRIC_NAME, Tenant};
+use bytes::Bytes;
+use tributary_model::{METRIC_NAME, MetricNames, Tenant};
 use tributary_query::span_series::{Views, selects_span_metrics};
 use tributary_runtime::off_runtime;
 use tributary_store::{MatchOp, Matcher};
@@ -26,33 +26,47 @@ pub const BUILT_IN: &str = "built-in/";
 pub(crate) struct CatalogueFile {
     pub(crate) tenant: Tenant,
     pub(crate) name: String,
-    pub(crate) text: String,
+    pub(crate) text: Arc<str>,
     pub(crate) groups: Vec<Arc<RuleGroup>>,
     /// A sentence that says why the file cannot be read. It has no groups then.
     pub(crate) error: Option<String>,
 }
 
+/// A new catalogue shares the rules of all tenants that have not changed with the one before.
 #[derive(Default)]
 pub(crate) struct Catalogue {
-    /// The rule files, sorted by tenant and name.
+    pub(crate) by_tenant: BTreeMap<Tenant, Arc<TenantRules>>,
+}
+
+/// The rules of one tenant.
+pub(crate) struct TenantRules {
+    pub(crate) sources: Sources,
+    /// The rule files, sorted by name.
     pub(crate) files: Vec<Arc<CatalogueFile>>,
     /// The rule groups, in the order of their files.
-    pub(crate) groups: Vec<Arc<ScheduledGroup>>,
+    groups: Vec<Arc<ScheduledGroup>>,
     by_key: BTreeMap<Key, usize>,
-    /// A tenant's lineages are computed when a late edge first makes them necessary.
-    lineages: Mutex<BTreeMap<Tenant, Arc<Lineages>>>,
+    /// They are computed when a late edge first makes them necessary.
+    lineages: OnceLock<Arc<Lineages>>,
+}
+
+/// The parts of the cluster metadata from which a tenant's rules are made.
+#[derive(Default, PartialEq, Eq)]
+pub(crate) struct Sources {
+    /// The stored files by name.
+    pub(crate) files: BTreeMap<String, Bytes>,
+    /// They decide which rules read span metrics.
+    pub(crate) names: Option<MetricNames>,
 }
 
 /// A rule, as the index of its rule group and its index in that.
 type Place = (usize, usize);
 
-impl Catalogue {
-    pub(crate) fn new(files: Vec<Arc<CatalogueFile>>, views: impl Fn(&Tenant) -> Views) -> Self {
+impl TenantRules {
+    pub(crate) fn new(sources: Sources, files: Vec<Arc<CatalogueFile>>, views: &Views) -> Self {
         let mut groups: Vec<_> = files
             .iter()
-            .flat_map(|file| {
-                file.groups.iter().map(|group| schedule(file, group, &views(&file.tenant)))
-            })
+            .flat_map(|file| file.groups.iter().map(|group| schedule(file, group, views)))
             .collect();
         let reads = reads(&groups);
         while let Some((reader, _)) = reads.iter().find(|(reader, writer)| {
@@ -73,28 +87,54 @@ impl Catalogue {
         let by_key =
             groups.iter().enumerate().map(|(index, group)| (group.key.clone(), index)).collect();
         let groups = groups.into_iter().map(Arc::new).collect();
-        Catalogue { files, groups, by_key, lineages: Mutex::default() }
+        TenantRules { sources, files, groups, by_key, lineages: OnceLock::new() }
+    }
+
+    /// Whether the tenant can have services. It then has the file of its objectives.
+    fn has_objectives(&self) -> bool {
+        self.files.iter().any(|file| file.name == SLO_FILE)
+    }
+}
+
+impl Catalogue {
+    /// The rule files, sorted by tenant and name.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Arc<CatalogueFile>> {
+        self.by_tenant.values().flat_map(|rules| &rules.files)
+    }
+
+    pub(crate) fn files_of(&self, tenant: &Tenant) -> &[Arc<CatalogueFile>] {
+        self.by_tenant.get(tenant).map_or(&[], |rules| &rules.files)
+    }
+
+    /// The rule groups, in the order of their files.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &Arc<ScheduledGroup>> {
+        self.by_tenant.values().flat_map(|rules| &rules.groups)
+    }
+
+    pub(crate) fn groups_of(&self, tenant: &Tenant) -> &[Arc<ScheduledGroup>] {
+        self.by_tenant.get(tenant).map_or(&[], |rules| &rules.groups)
     }
 
     pub(crate) fn lineages(&self, tenant: &Tenant) -> Arc<Lineages> {
-        if let Some(known) = self.lineages.lock().get(tenant) {
-            return known.clone();
-        }
-        let new = Arc::new(off_runtime(|| Lineages::new(tenant, &self.in_order_of_inputs(tenant))));
+        let new =
+            || Arc::new(off_runtime(|| Lineages::new(tenant, &self.in_order_of_inputs(tenant))));
         // A query can name any tenant.
-        if self.tenants().any(|known| known == tenant) {
-            self.lineages.lock().insert(tenant.clone(), new.clone());
-        }
-        new
+        self.by_tenant.get(tenant).map_or_else(new, |rules| rules.lineages.get_or_init(new).clone())
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&Arc<ScheduledGroup>> {
-        self.by_key.get(key).map(|index| &self.groups[*index])
+    /// The present form of a rule group. `None` if it was deleted.
+    pub(crate) fn get(&self, known: &ScheduledGroup) -> Option<&Arc<ScheduledGroup>> {
+        let rules = self.by_tenant.get(&known.tenant)?;
+        rules.by_key.get(&known.key).map(|index| &rules.groups[*index])
     }
 
-    /// The tenants that can have services. Each has the file of its objectives.
+    /// The tenants that can have services.
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &Tenant> {
-        self.files.iter().filter(|file| file.name == SLO_FILE).map(|file| &file.tenant)
+        self.by_tenant.iter().filter(|(_, rules)| rules.has_objectives()).map(|(tenant, _)| tenant)
+    }
+
+    pub(crate) fn has_tenant(&self, tenant: &Tenant) -> bool {
+        self.by_tenant.get(tenant).is_some_and(|rules| rules.has_objectives())
     }
 
     pub(crate) fn span_names(
@@ -103,7 +143,7 @@ impl Catalogue {
         service: &str,
         views: &Views,
     ) -> BTreeSet<String> {
-        let groups = self.groups.iter().filter(|group| group.tenant == *tenant);
+        let groups = self.groups_of(tenant).iter();
         let selectors = groups.flat_map(|of| &of.group.rules).flat_map(|rule| &rule.selectors);
         let of_name = selectors.flat_map(|selector| {
             let naming = views.naming_for(selector);
@@ -122,7 +162,7 @@ impl Catalogue {
 
     /// The rule groups of a tenant, each after those for which it waits.
     pub(crate) fn in_order_of_inputs(&self, tenant: &Tenant) -> Vec<&Arc<ScheduledGroup>> {
-        let mut left = Vec::from_iter(self.groups.iter().filter(|group| group.tenant == *tenant));
+        let mut left = Vec::from_iter(self.groups_of(tenant));
         let mut ordered = Vec::new();
         let mut keys = BTreeSet::new();
         while !left.is_empty() {
@@ -157,28 +197,24 @@ fn reads(groups: &[ScheduledGroup]) -> Vec<(Place, Place)> {
     let rules = || {
         let groups = groups.iter().enumerate();
         groups.flat_map(|(at, of)| {
-            of.group
-                .rules
-                .iter()
-                .enumerate()
-                .map(move |(index, rule)| ((at, index), &of.tenant, rule))
+            of.group.rules.iter().enumerate().map(move |(index, rule)| ((at, index), rule))
         })
     };
-    let mut writers = BTreeMap::<&Tenant, BTreeMap<&str, Vec<(Place, &Rule)>>>::new();
-    for (place, tenant, rule) in rules() {
+    let mut writers = BTreeMap::<&str, Vec<(Place, &Rule)>>::new();
+    for (place, rule) in rules() {
         for metric in rule.metrics() {
-            writers.entry(tenant).or_default().entry(metric).or_default().push((place, rule));
+            writers.entry(metric).or_default().push((place, rule));
         }
     }
     let mut reads = Vec::new();
-    for (reader, tenant, rule) in rules() {
+    for (reader, rule) in rules() {
         for selector in &rule.selectors {
             let is_name = |matcher: &&Matcher| {
                 matcher.name() == METRIC_NAME && matcher.op() == MatchOp::Equal
             };
             let candidates: Vec<_> = match selector.iter().find(is_name) {
-                Some(name) => writers[tenant].get(name.value()).into_iter().flatten().collect(),
-                None => writers[tenant].values().flatten().collect(),
+                Some(name) => writers.get(name.value()).into_iter().flatten().collect(),
+                None => writers.values().flatten().collect(),
             };
             let matching = candidates.into_iter().filter(|(_, writer)| writer.may_match(selector));
             reads.extend(matching.map(|(writer, _)| (reader, *writer)));
@@ -218,7 +254,8 @@ mod tests {
             text: text.into(),
             groups,
         };
-        let catalogue = Catalogue::new(vec![Arc::new(file)], |_| Views::default());
+        let rules = TenantRules::new(Sources::default(), vec![Arc::new(file)], &Views::default());
+        let catalogue = Catalogue { by_tenant: [(Tenant::default(), Arc::new(rules))].into() };
         let ordered = catalogue.in_order_of_inputs(&Tenant::default()).into_iter();
         assert_eq!(
             Vec::from_iter(ordered.map(|of| (

@@ -50,10 +50,14 @@ impl Kind {
     }
 
     /// The documents of this kind, each with its tenant and its name.
-    pub(crate) fn all(self, documents: &Documents) -> impl Iterator<Item = (Tenant, &str, &[u8])> {
-        documents.iter().filter_map(move |(key, document)| {
-            let (tenant, name) = key.strip_prefix(self.prefix())?.split_once('/')?;
-            Some((Tenant::new(tenant).ok()?, name, &**document))
+    pub(crate) fn all(self, documents: &Documents) -> impl Iterator<Item = (Tenant, &str, &Bytes)> {
+        let prefix = self.prefix();
+        let own = documents
+            .range(Key::from(prefix)..)
+            .take_while(move |(key, _)| key.starts_with(prefix));
+        own.filter_map(move |(key, document)| {
+            let (tenant, name) = key.strip_prefix(prefix)?.split_once('/')?;
+            Some((Tenant::new(tenant).ok()?, name, document))
         })
     }
 

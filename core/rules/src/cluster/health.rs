@@ -4,7 +4,7 @@ use super::Rules;
 
 /// Rules that are overdue by more milliseconds than this are not evaluated for the present. They
 /// wait for up to a minute while a shard cannot be read.
-const MAX_LAG_MS: i64 = 120_000;
+pub(crate) const MAX_LAG_MS: i64 = 120_000;
 
 /// The evaluator's latest report. It is empty on the other cores.
 #[derive(Clone, Default)]
@@ -13,6 +13,7 @@ pub(crate) struct EvaluatorReport {
     /// evaluator.
     pub(crate) due_ms: Option<i64>,
     pub(crate) notification_problems: Vec<String>,
+    pub(crate) lagging_tenants: Vec<String>,
 }
 
 pub struct RulesHealth {
@@ -20,13 +21,17 @@ pub struct RulesHealth {
     pub lag_ms: Option<i64>,
     /// Why Alertmanagers do not get their notifications, one sentence for each.
     pub notification_problems: Vec<String>,
+    /// The tenants whose rules do not keep their intervals, one sentence for each of the first few.
+    pub lagging_tenants: Vec<String>,
 }
 
 impl Rules {
     pub fn health(&self) -> RulesHealth {
-        let EvaluatorReport { due_ms, notification_problems } = self.report.lock().clone();
+        let EvaluatorReport { due_ms, notification_problems, lagging_tenants } =
+            self.report.lock().clone();
         let lag_ms = due_ms.map(|due_ms| self.clock.now_ms() - due_ms);
-        RulesHealth { lag_ms: lag_ms.filter(|lag_ms| *lag_ms > MAX_LAG_MS), notification_problems }
+        let lag_ms = lag_ms.filter(|lag_ms| *lag_ms > MAX_LAG_MS);
+        RulesHealth { lag_ms, notification_problems, lagging_tenants }
     }
 }
 

@@ -9,6 +9,7 @@ mod encoding;
 pub(crate) mod health;
 pub(crate) mod incidents;
 pub(crate) mod lineages;
+mod loading;
 mod local_copies;
 pub(crate) mod remote_write_target;
 pub(crate) mod scheduled_group;
@@ -21,9 +22,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
-use tracing::error;
 use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
-use tributary_model::{LimitExceeded, MetricNames, Naming, Tenant};
+use tributary_model::{LimitExceeded, Naming, Tenant};
 use tributary_proto::link::Levels;
 use tributary_query::report::SlowQueries;
 use tributary_query::span_series::{RecordedFrom, UnhealedOutages, Views};
@@ -32,16 +32,16 @@ use tributary_runtime::{Clock, off_runtime};
 
 use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, OUTAGES, Outages, RuleFilter};
-use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile};
+use self::catalogue::{BUILT_IN, CatalogueFile};
 use self::document::{DocumentError, Kind, pack, unpack};
 use self::encoding::proto::StoredFile;
 use self::remote_write_target::RemoteWriteTarget;
 use self::scheduled_group::ScheduledGroup;
 use self::takeover::Takeover;
 use self::teams::Author;
-use crate::definition::{InvalidFile, RuleGroup, is_plain_file, parse_file};
+use crate::definition::{InvalidFile, is_plain_file, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
-use crate::slo::{self, InvalidObjectives, Objectives, Thresholds};
+use crate::slo::{self, Objectives, Thresholds};
 use crate::template::External;
 
 /// The file that is made of a tenant's objectives. The document of this name holds the objectives
@@ -58,7 +58,10 @@ pub struct Options {
     pub external: External,
     /// The rule file about the cluster itself, with the tenant that has the cluster's own metrics.
     pub builtin_alerts: Option<(Tenant, &'static str)>,
-    /// The number of points that all running queries of rules may have together.
+    /// The queries of rules and the reads of backfills and remote write that run at the same time.
+    /// The queries of dashboards have a limit of their own.
+    pub slots: usize,
+    /// The number of points that one of them may have.
     pub max_points: usize,
     /// The memory in which the searches for incidents of all tenants keep their state.
     pub incidents_bytes: usize,
@@ -80,7 +83,8 @@ impl Default for Options {
             naming: Default::default(),
             external: Default::default(),
             builtin_alerts: None,
-            max_points: 25_000_000,
+            slots: 4,
+            max_points: 6_250_000,
             incidents_bytes: 384 << 20,
             prometheus_semantics: false,
             wrap_query: |query, _| query,
@@ -117,17 +121,6 @@ impl From<LimitExceeded> for RulesError {
 #[error("the saved state of the rule group cannot be read, so its alerts start again ({0})")]
 pub(crate) struct UnreadableState(DocumentError);
 
-/// Why a stored file gives no rules. Another release may have accepted it.
-#[derive(Debug, Error)]
-enum UnreadableFile {
-    #[error(transparent)]
-    Document(#[from] DocumentError),
-    #[error(transparent)]
-    Objectives(#[from] InvalidObjectives),
-    #[error("{}", .0.mistakes.join("; "))]
-    Rules(InvalidFile),
-}
-
 pub struct FileChange {
     pub name: String,
     pub text: String,
@@ -143,19 +136,9 @@ pub struct Rules {
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) report: Mutex<health::EvaluatorReport>,
-    catalogue: Mutex<(CatalogueInputs, Arc<Catalogue>)>,
+    catalogue: Mutex<loading::Loaded>,
     /// See [`Rules::turn_of`].
     turns: Mutex<BTreeMap<Tenant, Arc<tokio::sync::Mutex<()>>>>,
-}
-
-/// The inputs from which the catalogue is built.
-#[derive(Default, PartialEq, Eq)]
-struct CatalogueInputs {
-    files: Arc<Documents>,
-    /// The tenants that have objectives.
-    tenants: BTreeSet<Tenant>,
-    /// They decide which rules read span metrics.
-    names: Vec<Option<MetricNames>>,
 }
 
 impl Rules {
@@ -303,12 +286,12 @@ impl Rules {
 
     pub fn file(&self, tenant: &Tenant, name: &str) -> Result<String, RulesError> {
         let catalogue = self.catalogue();
-        let file = catalogue.files.iter().find(|file| file.tenant == *tenant && file.name == name);
+        let file = catalogue.files_of(tenant).iter().find(|file| file.name == name);
         match file.ok_or_else(|| no_file(tenant, name))?.as_ref() {
             CatalogueFile { error: Some(error), text, .. } if text.is_empty() => {
                 Err(RulesError::Unreadable(error.clone()))
             }
-            file => Ok(file.text.clone()),
+            file => Ok(file.text.to_string()),
         }
     }
 
@@ -365,7 +348,7 @@ impl Rules {
     pub(crate) fn all_unreadable(&self) -> Vec<(Tenant, String)> {
         let catalogue = self.catalogue();
         let book = self.cluster.rule_states();
-        let files = catalogue.files.iter();
+        let files = catalogue.files();
         let files = files.filter_map(|file| Some((file.tenant.clone(), file.error.clone()?)));
         let backfills = Kind::Backfill.all(&book.states).filter_map(|(tenant, name, backfill)| {
             let error = unpack::<Backfill>(backfill).err()?;
@@ -398,12 +381,7 @@ impl Rules {
             });
             GroupStatus { scheduled: scheduled.clone(), state }
         };
-        catalogue
-            .groups
-            .iter()
-            .filter(|scheduled| scheduled.tenant == *tenant)
-            .map(status)
-            .collect()
+        catalogue.groups_of(tenant).iter().map(status).collect()
     }
 
     /// The span names of a service that a tenant's rules and SLOs match exactly.
@@ -450,11 +428,7 @@ impl Rules {
         self.cluster.change(MetadataCommand::Barrier).await?;
         let catalogue = self.catalogue();
         let ordered_ms = self.clock.now_ms();
-        if !catalogue
-            .groups
-            .iter()
-            .any(|of| of.tenant == *tenant && filter.rules(of).next().is_some())
-        {
+        if !catalogue.groups_of(tenant).iter().any(|of| filter.rules(of).next().is_some()) {
             return Err(RulesError::NotFound(
                 "no recording rule has these names: see 'tributary ctl rule list'".into(),
             ));
@@ -484,65 +458,6 @@ impl Rules {
         let book = self.cluster.rule_states();
         let saved = book.states.get(&scheduled.key).map(|state| unpack(state)).transpose();
         saved.map(Option::unwrap_or_default).map_err(UnreadableState)
-    }
-
-    pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
-        let state = self.cluster.metadata();
-        let tenants = BTreeSet::from_iter(
-            state.tenant_registry.tenants.keys().cloned().chain([Tenant::default()]),
-        );
-        let tenants =
-            tenants.into_iter().chain(Kind::File.all(&state.rule_files).map(|(tenant, ..)| tenant));
-        let tenants = BTreeSet::from_iter(tenants.filter(|tenant| !tenant.is_system()));
-        let specs = state.tenant_registry.tenants.values();
-        let names = specs.map(|spec| spec.metrics.names.clone()).collect();
-        let inputs = CatalogueInputs { files: state.rule_files.clone(), tenants, names };
-        let mut known = self.catalogue.lock();
-        if known.0 != inputs {
-            let earlier = known.1.files.iter().map(|file| ((&file.tenant, &*file.name), file));
-            let earlier = BTreeMap::from_iter(earlier);
-            let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
-                let same_name = earlier.get(&(&tenant, &*name)).copied().cloned();
-                let loaded =
-                    same_name.filter(|file| text.as_ref().is_ok_and(|text| *text == file.text));
-                loaded.unwrap_or_else(|| load(tenant, name, text))
-            });
-            let catalogue = off_runtime(|| Catalogue::new(files.collect(), |of| self.views(of)));
-            *known = (inputs, Arc::new(catalogue));
-        }
-        known.1.clone()
-    }
-
-    /// The texts of all rule files, the built-in ones included, or why they cannot be read.
-    fn texts(
-        &self,
-        inputs: &CatalogueInputs,
-    ) -> BTreeMap<(Tenant, String), Result<String, UnreadableFile>> {
-        let stored = Kind::File
-            .all(&inputs.files)
-            .filter(|(_, name, _)| *name != THRESHOLDS_FILE)
-            .map(|(tenant, name, file)| {
-                let file = unpack::<StoredFile>(file).map_err(UnreadableFile::Document);
-                ((tenant, name.into()), file.map(|file| file.text))
-            });
-        let mut texts = BTreeMap::from_iter(stored);
-        for tenant in &inputs.tenants {
-            let key = (tenant.clone(), SLO_FILE.into());
-            let stored = texts.remove(&key).unwrap_or(Ok(String::new()));
-            let rules = stored.and_then(|text| {
-                let thresholds = thresholds(&inputs.files, tenant);
-                let objectives = Objectives::parse(&text)?.with_thresholds(thresholds);
-                Ok(slo::rule_file(&objectives, &self.options.naming))
-            });
-            texts.insert(key, rules);
-        }
-        texts.extend(
-            self.options
-                .builtin_alerts
-                .clone()
-                .map(|(tenant, text)| ((tenant, BUILTIN_ALERTS_FILE.into()), Ok(text.into()))),
-        );
-        texts
     }
 
     async fn put_files(&self, files: DocumentChanges) -> Result<(), RulesError> {
@@ -578,30 +493,4 @@ fn unreadable_objectives(error: impl std::error::Error) -> RulesError {
     RulesError::Unreadable(format!(
         "the objectives cannot be read ({error}): apply them again with 'tributary ctl slo apply'"
     ))
-}
-
-fn load(tenant: Tenant, name: String, text: Result<String, UnreadableFile>) -> Arc<CatalogueFile> {
-    let (text, parsed) = match text {
-        Ok(text) => {
-            let parsed = parse_file(&name, &text).map_err(UnreadableFile::Rules);
-            (text, parsed)
-        }
-        Err(error) => (String::new(), Err(error)),
-    };
-    let (groups, error) = match parsed {
-        Ok(groups) => (groups, None),
-        Err(error) => {
-            let error = format!(
-                "the rule file {name} cannot be read, so its rules are not evaluated ({error}): apply it again, or run the release that accepted it"
-            );
-            error!(%tenant, "{error}");
-            (Vec::new(), Some(error))
-        }
-    };
-    let is_silent = |group: &RuleGroup| name == SLO_FILE && group.name == slo::SILENT_GROUP;
-    let groups = groups
-        .into_iter()
-        .map(|group| Arc::new(RuleGroup { is_silent: is_silent(&group), ..group }))
-        .collect();
-    Arc::new(CatalogueFile { tenant, name, text, groups, error })
 }

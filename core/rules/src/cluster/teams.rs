@@ -161,7 +161,7 @@ impl Rules {
         check(Limit::RULE_BYTES.set_to(limits.rule_bytes), bytes(&before), bytes(&after))?;
 
         let catalogue = self.catalogue();
-        let own = catalogue.files.iter().filter(|file| file.tenant == *tenant);
+        let own = catalogue.files_of(tenant).iter();
         let mut rules = BTreeMap::from_iter(
             own.map(|file| (&*file.name, count(file.groups.iter().map(Arc::as_ref)))),
         );

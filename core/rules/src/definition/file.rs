@@ -185,6 +185,7 @@ impl Checker {
             labels,
             alerting,
             selectors: selectors.unwrap_or_default(),
+            parsed: None,
         }
     }
 

@@ -7,6 +7,7 @@ mod yaml;
 use std::collections::BTreeMap;
 
 use tributary_model::{Labels, METRIC_NAME};
+use tributary_query::ParsedQuery;
 use tributary_store::Matcher;
 
 pub(crate) use self::file::is_plain_file;
@@ -48,6 +49,8 @@ pub struct Rule {
     /// Identifies the rule within its rule group, also after its query or its position has changed.
     pub(crate) id: u64,
     pub(crate) selectors: Vec<Vec<Matcher>>,
+    /// The parsed query of a rule that many tenants share.
+    pub(crate) parsed: Option<ParsedQuery>,
 }
 
 pub struct Alerting {

@@ -115,7 +115,8 @@ impl Inputs<'_> {
         alerts: &mut Vec<Alert>,
         results: &Results,
     ) -> Result<BTreeMap<Labels, SampleValue>, EvaluationError> {
-        let found = self.querier.instant(results, &rule.query, self.time_ms).await?;
+        let query = (&*rule.query, rule.parsed.as_ref());
+        let found = self.querier.instant_of(results, query, self.time_ms).await?;
         let Some(alerting) = &rule.alerting else {
             check_limit(found.len(), self.group.limit, "series")?;
             return by_labels(found.into_iter().map(|sample| {

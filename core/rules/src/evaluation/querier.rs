@@ -11,13 +11,16 @@ use tributary_model::{Labels, Tenant};
 use tributary_query::report::{QueryDescription, Requester, SlowQueries, TARGET};
 use tributary_query::source::{SeriesSource, SourceError};
 use tributary_query::span_series::SpanSeries;
-use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value};
-use tributary_runtime::{Budget, BudgetMetrics};
+use tributary_query::{Engine, Error, Params, ParsedQuery, QueryResult, Sample, Steps, Value};
+use tributary_runtime::{Budget, BudgetMetrics, Share};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::error::EvaluationError;
 use super::own_memory::OwnMemory;
 use super::results::{Results, WithResults};
+
+/// The text of a query, and its parsed form if that is known.
+type Query<'a> = (&'a str, Option<&'a ParsedQuery>);
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -25,10 +28,10 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const SLOW_QUERY: Duration = Duration::from_secs(2);
 
 /// Limits the queries that run at the same time. Slow queries may use only half of the slots, so
-/// that they cannot delay the others.
+/// that they cannot delay the others. A free slot goes to the waiting tenant that holds the fewest.
 pub(crate) struct Permits {
-    all: Budget,
-    slow_slots: Budget,
+    all: Budget<Tenant>,
+    slow_slots: Budget<Tenant>,
     /// The hashes of the queries that are slow, each with its tenant.
     slow: Mutex<BTreeSet<u64>>,
 }
@@ -50,8 +53,12 @@ impl Permits {
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
         let waiting = debug_span!(target: TARGET, "wait_for_slot");
-        let _slow_slot = if was_slow { Some(self.slow_slots.acquire(1).await) } else { None };
-        let _slot = self.all.acquire(1).await;
+        let _slow_slot = if was_slow {
+            Some(self.slow_slots.acquire_for(tenant, Share::All, 1).await)
+        } else {
+            None
+        };
+        let _slot = self.all.acquire_for(tenant, Share::All, 1).await;
         drop(waiting);
         let began = Instant::now();
         let outcome = running.await;
@@ -72,6 +79,9 @@ pub(crate) struct Querier {
     pub(crate) stored: Option<SpanSeries>,
     /// Results that are stored, but that the replica which is read may not have yet.
     pub(crate) recent: Vec<Arc<Results>>,
+    /// Tells by its name whether these results have all that the queries read of a metric, so that
+    /// the shards need not be asked.
+    pub(crate) is_in_memory: fn(&str) -> bool,
     pub(crate) permits: Arc<Permits>,
     pub(crate) memory: OwnMemory,
     /// The deadline for retrying a query that fails because a shard cannot be read.
@@ -88,6 +98,15 @@ impl Querier {
         query: &str,
         time_ms: i64,
     ) -> Result<Vec<Sample>, EvaluationError> {
+        self.instant_of(results, (query, None), time_ms).await
+    }
+
+    pub(crate) async fn instant_of(
+        &self,
+        results: &Results,
+        query: Query<'_>,
+        time_ms: i64,
+    ) -> Result<Vec<Sample>, EvaluationError> {
         let answer =
             self.run(results, query, time_ms, None).await.map_err(|error| match error {
                 Error::Timeout => EvaluationError::Timeout(self.engine.options().timeout),
@@ -101,13 +120,13 @@ impl Querier {
     }
 
     pub(crate) async fn range(&self, query: &str, steps: Steps) -> Result<QueryResult, Error> {
-        self.run(&Results::default(), query, steps.start, Some(steps)).await
+        self.run(&Results::default(), (query, None), steps.start, Some(steps)).await
     }
 
     async fn run(
         &self,
         results: &Results,
-        query: &str,
+        (query, parsed): Query<'_>,
         time_ms: i64,
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {
@@ -120,7 +139,7 @@ impl Querier {
         };
         let span = debug_span!(target: TARGET, "rule_query", query);
         let mut watched = self.slow_queries.watch(span, &self.tenant, description);
-        let running = self.run_with_retries(results, query, time_ms, steps);
+        let running = self.run_with_retries(results, (query, parsed), time_ms, steps);
         let answer = running.instrument(watched.span()).await;
         watched.set_outcome(answer.as_ref().err().map(|error| error.error_type().as_str()));
         answer
@@ -129,18 +148,25 @@ impl Querier {
     async fn run_with_retries(
         &self,
         results: &Results,
-        query: &str,
+        (query, parsed): Query<'_>,
         time_ms: i64,
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {
         let stored = self.stored.as_ref().map(|stored| stored as &dyn SeriesSource);
         let results = self.recent.iter().map(Arc::as_ref).chain([results]).collect();
-        let source = WithResults { results, stored, memory: &self.memory.check };
+        let source = WithResults {
+            results,
+            stored,
+            is_in_memory: self.is_in_memory,
+            memory: &self.memory.check,
+        };
         let params = Params::default();
         loop {
             let running = match steps {
                 Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),
-                None => self.engine.instant(&source, &self.tenant, query, time_ms, &params),
+                None => {
+                    self.engine.instant_of(&source, &self.tenant, (query, parsed), time_ms, &params)
+                }
             };
             match self.permits.run(&self.tenant, query, self.memory.run(running)).await {
                 Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))

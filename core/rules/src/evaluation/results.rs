@@ -9,7 +9,7 @@ use tributary_query::MemoryCheck;
 use tributary_query::source::{
     ScanRequest, ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
-use tributary_store::Matcher;
+use tributary_store::{MatchOp, Matcher};
 
 pub(crate) type Points = BTreeMap<i64, SampleValue>;
 
@@ -79,13 +79,15 @@ pub(super) struct WithResults<'a> {
     /// The earliest come first.
     pub(super) results: Vec<&'a Results>,
     pub(super) stored: Option<&'a dyn SeriesSource>,
+    /// Tells by its name whether the results have all that is read of a metric.
+    pub(super) is_in_memory: fn(&str) -> bool,
     pub(super) memory: &'a MemoryCheck,
 }
 
 #[async_trait]
 impl SeriesSource for WithResults<'_> {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let Some(stored) = self.stored else {
+        let Some(stored) = self.stored_for(&selection.matchers) else {
             return self.added_to(SeriesSet::default(), selection);
         };
         self.added_to(stored.select(selection).await?, selection)
@@ -94,7 +96,7 @@ impl SeriesSource for WithResults<'_> {
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
         let has_results = |results: &&Results| results.matching(&request.matchers).next().is_some();
         let mut all = ScanResult::default();
-        if let Some(stored) = self.stored {
+        if let Some(stored) = self.stored_for(&request.matchers) {
             if !self.results.iter().any(has_results) {
                 return stored.scan(request).await;
             }
@@ -112,6 +114,16 @@ impl SeriesSource for WithResults<'_> {
 }
 
 impl WithResults<'_> {
+    /// `None` if the stored series would add nothing to the results.
+    fn stored_for(&self, matchers: &[Matcher]) -> Option<&dyn SeriesSource> {
+        let names_one_in_memory = |matcher: &Matcher| {
+            matcher.name() == METRIC_NAME
+                && matcher.op() == MatchOp::Equal
+                && (self.is_in_memory)(matcher.value())
+        };
+        self.stored.filter(|_| !matchers.iter().any(names_one_in_memory))
+    }
+
     /// Adds the selected results to the stored series.
     fn added_to(
         &self,

@@ -1,12 +1,12 @@
 //! The state that the tasks of one evaluator share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::sync::{Mutex, mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::sync::{Mutex, Notify, mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug_span};
 use tributary_model::Tenant;
 use tributary_query::report::{QueryDescription, Requester, TARGET};
@@ -17,8 +17,8 @@ use tributary_query::{Engine, POINT_BYTES};
 use super::alertmanagers::Alertmanagers;
 use super::lost_edges::without_lost_edges;
 use super::metrics::RuleMetrics;
-use super::readiness::Absent;
-use super::role::Role;
+use super::readiness::{Absent, Delay};
+use super::role::{Deposed, Role};
 use super::time_share::TimeShare;
 use crate::cluster::Rules;
 use crate::cluster::SLO_FILE;
@@ -28,12 +28,6 @@ use crate::cluster::document::Key;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results};
 
-/// The queries of rules and the reads of backfills and remote write that run at the same time. The
-/// queries of dashboards have a limit of their own.
-const RUNNING_QUERIES: usize = 4;
-/// The tenants whose incidents are searched at the same time. A search makes many reads, so in the
-/// slots for queries it would delay the rules.
-const RUNNING_SEARCHES: usize = 2;
 /// For how long late data may be examined without a pause, by its priority. The first is meant for
 /// the last hours of 1,000 services, and the second for the history of a few.
 const REPLAY_BURSTS: [Duration; 2] = [Duration::from_secs(180), Duration::from_secs(60)];
@@ -56,7 +50,9 @@ pub(super) struct Context {
     pub(super) metrics: Arc<RuleMetrics>,
     pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
     pub(super) source: SpanSeries,
-    pub(super) positions: watch::Sender<BTreeMap<Key, Position>>,
+    pub(super) positions: parking_lot::Mutex<BTreeMap<Key, Position>>,
+    /// It changes when data has arrived or has become late. Rule groups that wait subscribe to it.
+    pub(super) arrivals: watch::Sender<Arrivals>,
     /// The saved document. The lock is held while it is changed.
     pub(super) outages: Mutex<Outages>,
     /// When this core became the evaluator.
@@ -68,12 +64,20 @@ pub(super) struct Context {
     memory: OwnMemory,
     engine: Engine,
     permits: Arc<Permits>,
+    /// A search for incidents makes many reads, so in the slots for queries it would delay the rules.
     searches: Permits,
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
 }
 
+/// Whether all shards can be read, and the distinct watermarks of the edges. Most edges have the
+/// same one, so this changes only a few times in each window.
+type Arrivals = (bool, BTreeSet<(i64, Delay, bool)>);
+
 /// The progress of a rule group.
 pub(super) struct Position {
+    pub(super) scheduled: Arc<ScheduledGroup>,
+    /// Wakes its task when an input has advanced.
+    pub(super) inputs_advanced: Arc<Notify>,
     /// Up to which time it has stored all its results.
     pub(super) until_ms: i64,
     /// The last timestamp whose evaluation has begun.
@@ -82,6 +86,8 @@ pub(super) struct Position {
     pub(super) is_current: bool,
     /// The results of its latest runs.
     pub(super) recent: Vec<Arc<Results>>,
+    /// The first timestamp of its last run. `None` if there was none, or if a rule has failed in it.
+    pub(super) complete_from_ms: Option<i64>,
     pub(super) corrections: mpsc::Sender<CorrectionRequest>,
 }
 
@@ -96,7 +102,8 @@ impl Context {
         alertmanagers: Arc<Alertmanagers>,
         metrics: Arc<RuleMetrics>,
     ) -> Self {
-        let max_samples = rules.options.max_points / RUNNING_QUERIES;
+        let slots = rules.options.slots;
+        let max_samples = rules.options.max_points;
         let memory = OwnMemory {
             wrap: rules.options.wrap_query,
             check: source.memory_check().clone(),
@@ -109,7 +116,8 @@ impl Context {
             alertmanagers,
             catalogue: watch::Sender::new(rules.catalogue()),
             source: source.with_max_points(max_samples),
-            positions: watch::Sender::default(),
+            positions: Default::default(),
+            arrivals: watch::Sender::default(),
             began_ms: rules.clock.now_ms(),
             engine: Engine::new(tributary_query::Options {
                 max_samples,
@@ -121,8 +129,8 @@ impl Context {
             memory,
             max_points: max_samples,
             replays: REPLAY_BURSTS.map(TimeShare::new),
-            permits: Arc::new(Permits::new(RUNNING_QUERIES, metrics.queries.clone())),
-            searches: Permits::new(RUNNING_SEARCHES, metrics.searches.clone()),
+            permits: Arc::new(Permits::new(slots, metrics.queries.clone())),
+            searches: Permits::new(slots.div_ceil(2), metrics.searches.clone()),
             freshness: Mutex::default(),
             metrics,
             rules,
@@ -146,7 +154,22 @@ impl Context {
         let edges = without_lost_edges(&read.edges, &self.rules.cluster.metadata(), self.now_ms());
         let freshness = Arc::new(Freshness { edges, ..read });
         *latest = Some((Instant::now(), freshness.clone()));
+        let edges = freshness.edges.iter();
+        let edges =
+            edges.map(|edge| (edge.watermark_ms, Delay::of(edge, &freshness), edge.is_awaited));
+        let arrivals = (freshness.has_all_shards, edges.collect());
+        self.arrivals.send_if_modified(|known| std::mem::replace(known, arrivals) != *known);
         freshness
+    }
+
+    /// Reads the watermarks for all rule groups that wait, so that thousands of them need not poll.
+    pub(super) async fn watch_arrivals(self: Arc<Self>) -> Result<(), Deposed> {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if self.arrivals.receiver_count() > 0 {
+                self.freshness().await;
+            }
+        }
     }
 
     /// Runs a read of `source` in a slot for queries, and with the memory of one. `name`
@@ -205,6 +228,7 @@ impl Context {
             tenant: scheduled.tenant.clone(),
             stored: Some(source),
             recent: Vec::new(),
+            is_in_memory: |_| false,
             permits: self.permits.clone(),
             memory: self.memory.clone(),
             retry_until: Instant::now()

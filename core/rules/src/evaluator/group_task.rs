@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug_span, error, warn};
 use tributary_metadata::DocumentChanges;
 use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
 
-use super::context::{Context, CorrectionRequest, POLL_INTERVAL, Position};
+use super::context::{Context, CorrectionRequest, Position};
 use super::incidents::link_slo_alerts;
 use super::metrics::GroupMetrics;
 use super::notification::take_due;
@@ -25,9 +25,10 @@ use super::role::{Deposed, RoleCheck};
 use crate::cluster::SLO_FILE;
 use crate::cluster::backfill::{Backfill, RuleFilter};
 use crate::cluster::catalogue::BUILT_IN;
-use crate::cluster::document::pack;
+use crate::cluster::document::{Kind, pack};
 use crate::cluster::scheduled_group::ScheduledGroup;
-use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Querier, Results};
+use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Results};
+use crate::slo;
 
 /// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second
 /// to reach their shards.
@@ -53,6 +54,8 @@ const MAX_STATE_BYTES: usize = 2 << 20;
 const REPLICATION_TIME: Duration = Duration::from_secs(6);
 /// The longest sleep. After it the clock is read again, which may have been set.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
+/// The longest wait of a timestamp that is due, after which its patience may have ended.
+const MAX_WAIT: Duration = Duration::from_secs(2);
 /// The built-in rule group with the alert `TributaryWatchdog`.
 const WATCHDOG_GROUP: &str = "tributary-watchdog";
 
@@ -64,6 +67,12 @@ pub(super) struct GroupTask {
     results: Results,
     /// The samples of earlier runs, with the time at which they were stored.
     recent: Vec<(Instant, Arc<Results>)>,
+    /// See [`Position::complete_from_ms`]. Only the position that ends a run gets it, since a
+    /// backfill may withdraw it afterwards.
+    complete_from_ms: Option<i64>,
+    inputs_advanced: Arc<Notify>,
+    /// When it has last skipped timestamps because it was too slow.
+    skipped_ms: Option<i64>,
     lacks_shards: bool,
     /// Whether its last run has reached the present.
     is_current: bool,
@@ -99,6 +108,9 @@ impl GroupTask {
             evaluation,
             results: Default::default(),
             recent: Default::default(),
+            complete_from_ms: None,
+            inputs_advanced: Arc::default(),
+            skipped_ms: None,
             lacks_shards: false,
             is_current: false,
             corrections,
@@ -118,14 +130,15 @@ impl GroupTask {
         }
         task.find_series().await;
         let mut changes = task.context.catalogue.subscribe();
-        let mut positions = task.context.positions.subscribe();
         loop {
-            let Some(scheduled) = changes.borrow_and_update().get(&task.scheduled.key).cloned()
-            else {
+            let Some(scheduled) = changes.borrow_and_update().get(&task.scheduled).cloned() else {
                 break;
             };
-            task.scheduled = scheduled;
-            positions.mark_unchanged();
+            if !Arc::ptr_eq(&task.scheduled, &scheduled) {
+                task.scheduled = scheduled;
+                task.publish(task.is_current);
+            }
+            let arrivals = task.context.arrivals.subscribe();
             if let Ok(request) = requested_corrections.try_recv() {
                 task.correct(request).await?;
             }
@@ -135,17 +148,19 @@ impl GroupTask {
             let until_due_ms = task.due_ms(task.next_ms()) + SETTLE_MS - task.context.now_ms();
             let is_due = until_due_ms <= 0;
             let pause = if is_due {
-                POLL_INTERVAL
+                MAX_WAIT
             } else {
                 Duration::from_millis(until_due_ms as u64).min(MAX_SLEEP)
             };
-            let waits_for_inputs = is_due && !task.scheduled.inputs.is_empty();
+            let mut arrivals = Some(arrivals).filter(|_| is_due);
+            let has_arrived = async { arrivals.as_mut()?.changed().await.ok() };
             let woken = async {
                 tokio::select! {
                     biased;
                     request = requested_corrections.recv() => request,
                     _ = changes.changed() => None,
-                    _ = positions.changed(), if waits_for_inputs => None,
+                    () = task.inputs_advanced.notified(), if is_due => None,
+                    Some(()) = has_arrived => None,
                 }
             };
             if let Ok(Some(request)) = timeout(pause, woken).await {
@@ -197,10 +212,12 @@ impl GroupTask {
         let began = Instant::now();
         let first_ms = self.next_ms();
         let mut has_caught_up = false;
+        let mut has_failed = false;
         for _ in 0..RUN_TIMESTAMPS {
             let span =
                 debug_span!(target: "tributary::rules", "evaluate", time_ms = self.next_ms());
-            self.evaluate(&absent).instrument(span).await?;
+            self.evaluate(&absent, has_failed).instrument(span).await?;
+            has_failed |= self.evaluation.state.rules.values().any(|rule| rule.error.is_some());
             let next = self.ready(self.next_ms()).await;
             has_caught_up = next.is_none();
             match next {
@@ -211,6 +228,7 @@ impl GroupTask {
         let last_ms = self.evaluation.state.evaluated_ms.unwrap_or(first_ms);
         let span = debug_span!(target: "tributary::rules", "store_samples");
         self.store(first_ms, last_ms).instrument(span).await?;
+        self.complete_from_ms = Some(first_ms).filter(|_| !has_failed);
         let state = &mut self.evaluation.state;
         if self.scheduled.file == SLO_FILE
             && state.rules.values().any(|rule| !rule.alerts.is_empty())
@@ -278,7 +296,7 @@ impl GroupTask {
     /// `query_offset`.
     fn follows_current_inputs(&self) -> bool {
         let inputs = &self.scheduled.inputs;
-        let positions = self.context.positions.borrow();
+        let positions = self.context.positions.lock();
         !inputs.is_empty()
             && inputs.iter().all(|input| positions.get(input).is_some_and(|input| input.is_current))
     }
@@ -327,7 +345,10 @@ impl GroupTask {
     async fn ready(&self, time_ms: i64) -> Option<Absent> {
         let context = &self.context;
         let due_ms = self.due_ms(time_ms);
-        if context.now_ms() < due_ms + SETTLE_MS {
+        let is_there = |input| {
+            context.positions.lock().get(input).is_some_and(|input| input.until_ms >= time_ms)
+        };
+        if context.now_ms() < due_ms + SETTLE_MS || !self.scheduled.inputs.iter().all(is_there) {
             return None;
         }
         let lacked_shards = self.evaluation.state.lacks_shards_since_ms.is_some();
@@ -348,30 +369,29 @@ impl GroupTask {
                     .any(|rule| outages::feeds(context, edge, scheduled, rule))
             },
         };
-        let positions = context.positions.borrow();
-        let is_there = |input| positions.get(input).is_some_and(|input| input.until_ms >= time_ms);
-        let has_inputs = scheduled.inputs.iter().all(is_there);
-        drop(positions);
-        Absent::at(&waiting, &freshness).filter(|_| has_inputs)
+        Absent::at(&waiting, &freshness)
     }
 
-    async fn evaluate(&mut self, absent: &Absent) -> Result<(), Deposed> {
+    /// `has_failed`: whether a rule has failed earlier in this run.
+    async fn evaluate(&mut self, absent: &Absent, has_failed: bool) -> Result<(), Deposed> {
         let time_ms = self.next_ms();
         let scheduled = self.scheduled.clone();
         let context = self.context.clone();
         let group = &*scheduled.group;
-        // No other rule group has to be woken for this.
-        context.positions.send_if_modified(|positions| {
-            positions.entry(scheduled.key.clone()).and_modify(|own| own.begun_ms = time_ms);
-            false
-        });
+        context
+            .positions
+            .lock()
+            .entry(scheduled.key.clone())
+            .and_modify(|own| own.begun_ms = time_ms);
         outages::note(&context, &absent.edges, time_ms).await?;
         let before = self.evaluation.state.clone();
         let since_ms = absent.lacks_shards.then(|| before.lacks_shards_since_ms.unwrap_or(time_ms));
-        let querier = Querier {
-            recent: self.recent_results(),
-            ..context.querier(&scheduled, absent, self.origin())
-        };
+        let mut querier = context.querier(&scheduled, absent, self.origin());
+        let (recent, are_complete) = self.recent_results(time_ms);
+        querier.recent = recent;
+        if scheduled.file == SLO_FILE && are_complete && !has_failed {
+            querier.is_in_memory = slo::is_recorded;
+        }
         let external = &context.rules.options.external;
         let healing = context.rules.healing(&scheduled.tenant);
         let mut missing =
@@ -403,14 +423,17 @@ impl GroupTask {
         Ok(())
     }
 
-    /// The latest results of this rule group, and of those that it reads.
-    fn recent_results(&self) -> Vec<Arc<Results>> {
-        let positions = self.context.positions.borrow();
-        let groups = self.scheduled.inputs.iter().chain([&self.scheduled.key]);
-        groups
-            .filter_map(|key| positions.get(key))
-            .flat_map(|position| position.recent.clone())
-            .collect()
+    /// The latest results of this rule group and of those that it reads, and whether they have the
+    /// latest sample of each series at a time.
+    fn recent_results(&self, time_ms: i64) -> (Vec<Arc<Results>>, bool) {
+        let positions = self.context.positions.lock();
+        let keys = self.scheduled.inputs.iter().chain([&self.scheduled.key]);
+        let groups = keys.map(|key| positions.get(key));
+        let is_complete = |position: Option<&Position>| {
+            position.and_then(|of| of.complete_from_ms).is_some_and(|from_ms| from_ms <= time_ms)
+        };
+        let recent = groups.clone().flatten().flat_map(|position| position.recent.clone());
+        (recent.collect(), groups.into_iter().all(is_complete))
     }
 
     /// Stores the samples of a run. If the shards do not accept them, alerting continues anyway.
@@ -467,6 +490,7 @@ impl GroupTask {
         if from_ms <= to_ms {
             self.evaluation.state.evaluated_ms = Some(to_ms);
             self.context.metrics.missed.add(((to_ms - from_ms) / group.interval_ms + 1) as u64);
+            self.skipped_ms = Some(self.context.now_ms());
             self.add_gap(from_ms, to_ms, Gap::TOO_SLOW.into());
         }
     }
@@ -513,21 +537,32 @@ impl GroupTask {
         let key = scheduled.key.clone();
         let failing = state.rules.values().filter(|rule| rule.error.is_some()).count();
         let metrics = GroupMetrics {
-            scheduled,
+            scheduled: scheduled.clone(),
             due_ms: self.due_ms(self.next_ms()),
+            skipped_ms: self.skipped_ms,
             failing,
             seconds: state.seconds,
         };
         self.context.metrics.groups.lock().insert(key.clone(), metrics);
         let recent = self.recent.iter().map(|(_, results)| results.clone()).collect();
         let position = Position {
+            scheduled: scheduled.clone(),
+            inputs_advanced: self.inputs_advanced.clone(),
+            complete_from_ms: self.complete_from_ms.take(),
             until_ms: self.next_ms() - 1,
             begun_ms: self.next_ms() - self.scheduled.group.interval_ms,
             corrections: self.corrections.clone(),
             is_current,
             recent,
         };
-        self.context.positions.send_modify(|positions| drop(positions.insert(key, position)));
+        let mut positions = self.context.positions.lock();
+        positions.insert(key.clone(), position);
+        let of_tenant = positions.range(Kind::Group.key(&scheduled.tenant, "")..).map(|(_, of)| of);
+        for other in of_tenant.take_while(|of| of.scheduled.tenant == scheduled.tenant) {
+            if other.scheduled.inputs.contains(&key) {
+                other.inputs_advanced.notify_one();
+            }
+        }
     }
 
     /// Ends the series of a rule group that was deleted, and deletes its state. Alertmanagers
@@ -536,11 +571,11 @@ impl GroupTask {
         let key = self.scheduled.key.clone();
         let time_ms = self.next_ms().min(self.context.now_ms());
         self.context.metrics.groups.lock().remove(&key);
-        self.context.positions.send_modify(|positions| drop(positions.remove(&key)));
+        self.context.positions.lock().remove(&key);
         self.evaluation.remove_rules(|_| true, time_ms, &mut self.results);
         // A rule group that was renamed or moved continues with the same series.
         let catalogue = self.context.rules.catalogue();
-        let groups = catalogue.groups.iter().filter(|other| other.tenant == self.scheduled.tenant);
+        let groups = catalogue.groups_of(&self.scheduled.tenant).iter();
         let rules = Vec::from_iter(groups.flat_map(|other| &other.group.rules));
         self.results.retain(|series| !rules.iter().any(|rule| rule.may_write(series)));
         self.store(time_ms, time_ms).await?;

@@ -67,6 +67,8 @@ pub(super) struct GroupMetrics {
     pub(super) scheduled: Arc<ScheduledGroup>,
     /// When the next timestamp is due.
     pub(super) due_ms: i64,
+    /// When it has last skipped timestamps.
+    pub(super) skipped_ms: Option<i64>,
     pub(super) failing: usize,
     pub(super) seconds: f32,
 }
@@ -112,7 +114,8 @@ impl RuleMetrics {
                 .chunk_by(PartialEq::eq)
                 .map(|of_tenant| UNREADABLE.of(&[of_tenant[0].as_str()], of_tenant.len() as f64)),
         );
-        for GroupMetrics { scheduled, due_ms, failing, seconds } in self.groups.lock().values() {
+        for GroupMetrics { scheduled, due_ms, failing, seconds, .. } in self.groups.lock().values()
+        {
             let ScheduledGroup { tenant, file, group, .. } = &**scheduled;
             let labels = &[tenant.as_str(), file, &group.name];
             let behind = (now_ms - due_ms).max(0) as f64 / 1000.0;

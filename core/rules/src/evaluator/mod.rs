@@ -6,6 +6,7 @@ mod backfill;
 mod context;
 mod group_task;
 mod incidents;
+mod lagging;
 mod lost_edges;
 pub(crate) mod metrics;
 mod notification;
@@ -94,10 +95,10 @@ impl EvaluatorService {
                 while cluster.leads_rule_states() && !role.has_ended() {
                     tasks.follow_catalogue();
                     sleep(LOOK_EVERY).await;
-                    *rules.report.lock() = EvaluatorReport {
-                        due_ms: metrics.median_due_ms(),
-                        notification_problems: alertmanagers.problems(),
-                    };
+                    let (due_ms, problems) = (metrics.median_due_ms(), alertmanagers.problems());
+                    let mut report = rules.report.lock();
+                    report.due_ms = due_ms;
+                    report.notification_problems = problems;
                 }
                 info!("this core no longer evaluates the rules");
             }
@@ -111,12 +112,13 @@ impl Tasks {
     fn follow_catalogue(&mut self) {
         let context = self.context.clone();
         let catalogue = self.context.rules.catalogue();
-        context.catalogue.send_if_modified(|known| {
+        let has_changed = context.catalogue.send_if_modified(|known| {
             !Arc::ptr_eq(&std::mem::replace(known, catalogue.clone()), &catalogue)
         });
         let unreadable = context.rules.all_unreadable().into_iter().map(|(tenant, _)| tenant);
         *context.metrics.unreadable.lock() = unreadable.collect();
         // A task that has failed is started again below, so that one tenant's rule cannot stop a core.
+        let tasks = self.running.len();
         self.running.retain(|key, task| match task.now_or_never() {
             None => true,
             Some(Ok(_)) => false,
@@ -125,7 +127,10 @@ impl Tasks {
                 false
             }
         });
-        for scheduled in &catalogue.groups {
+        if !has_changed && tasks > 0 && tasks == self.running.len() {
+            return;
+        }
+        for scheduled in catalogue.groups() {
             self.start("the evaluation of a rule group", scheduled.key.clone(), || {
                 GroupTask::run(context.clone(), scheduled.clone())
             });
@@ -164,6 +169,12 @@ impl Tasks {
                 objectives::keep_thresholds(context.clone())
             });
         }
+        self.start("the reading of watermarks", "watermarks".into(), || {
+            context.clone().watch_arrivals()
+        });
+        self.start("the watch over lagging rule groups", "lagging rules".into(), || {
+            lagging::watch(context.clone())
+        });
         self.start("the watch over late edges", "late edges".into(), || {
             outages::watch_edges(context.clone())
         });

@@ -19,7 +19,7 @@ const LATE_MS: i64 = 13_000;
 const MAX_USUAL_LAG_MS: i64 = PATIENCE_MS - LATE_MS;
 
 /// How far the watermark of an edge is behind the clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Delay {
     /// All rules wait for the edge, since its feed may not yet list a new service.
     OnTime,

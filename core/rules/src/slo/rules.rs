@@ -70,6 +70,11 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
         .expect("text can be encoded")
 }
 
+/// Whether the rules of the objectives record this metric. They read only its latest samples.
+pub(crate) fn is_recorded(metric: &str) -> bool {
+    metric.starts_with("slo:") && metric != THRESHOLD_METRIC
+}
+
 fn classes<T: Copy + PartialEq>(
     objectives: &Objectives,
     naming: &Naming,

@@ -136,6 +136,7 @@ impl TestFile {
             tenant: Tenant::default(),
             stored: None,
             recent: Vec::new(),
+            is_in_memory: |_| true,
             permits: Arc::new(Permits::new(1, Arc::default())),
             memory: OwnMemory::unlimited(),
             retry_until: Instant::now(),

@@ -5,6 +5,7 @@ use std::ops::Range;
 use expect_test::expect;
 use tributary_model::Tenant;
 use tributary_query::{Engine, Params};
+use tributary_rules::Author;
 
 use crate::world::{Spans, World};
 use crate::{CALLS, every_ten_seconds};
@@ -124,6 +125,32 @@ async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fire
         1983 resolved Failing 2024-10-04T00:10:20Z pay
     "#]]
     .assert_eq(&story.heals(2000).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slo_alerts_read_the_healed_results_until_the_long_windows_run_again() {
+    let mut world = World::with("").await;
+    let objectives = "{ notify: true, latency: off }".into();
+    let rules = &world.core.rules;
+    rules.apply_objectives(&Tenant::default(), Author::Operator, objectives).await.expect("valid");
+    world.report_feed(1, &["pay"]).await;
+    let mut waiting = Vec::new();
+    // The long windows are evaluated at 900 without the failures, and next at 1200.
+    for end_s in every_ten_seconds(0, 1260) {
+        world.until(end_s + 3).await;
+        let failed = if (500..600).contains(&end_s) { 5 } else { 0 };
+        waiting.push(Spans { service: "pay", end_s, fast: 10, slow: 0, failed });
+        if !(400..930).contains(&end_s) {
+            world.deliver(1, std::mem::take(&mut waiting), end_s).await;
+        }
+    }
+    expect![[r#"
+        510 firing TributarySiteCutOff warning
+        934 resolved TributarySiteCutOff warning
+        954 firing ErrorBudgetBurn pay critical availability
+        954 firing ErrorBudgetBurn pay warning availability
+    "#]]
+    .assert_eq(&world.pages());
 }
 
 #[tokio::test(start_paused = true)]

@@ -39,6 +39,8 @@ const USUAL_SHARDS: usize = 64;
 const MAX_GROUPS: usize = 1_000_000_000;
 /// The greatest number of points that one query may have, as in Prometheus.
 const MAX_POINTS: usize = 50_000_000;
+/// The least number of queries of rules that run at the same time.
+const MIN_RULE_SLOTS: usize = 4;
 
 /// The limits of a node's memory, and of the threads that need much of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,6 +159,18 @@ impl Budgets {
     /// The number of points that one query may have.
     pub fn max_points(&self) -> usize {
         (self.queries_bytes / 2 / POINT_BYTES).min(MAX_POINTS)
+    }
+
+    /// The number of points that one query of a rule may have.
+    pub fn max_rule_points(&self) -> usize {
+        self.max_points() / MIN_RULE_SLOTS
+    }
+
+    /// The number of queries of rules that run at the same time: one for each thread, as far as the
+    /// memory suffices for all of them.
+    pub fn rule_slots(&self, threads: usize) -> usize {
+        let fitting = self.queries_bytes / 2 / POINT_BYTES / self.max_rule_points().max(1);
+        threads.min(fitting).max(MIN_RULE_SLOTS)
     }
 }
 

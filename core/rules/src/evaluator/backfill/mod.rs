@@ -215,8 +215,8 @@ impl BackfillTask<'_> {
         let group = &scheduled.group;
         let ordered_to_ms = group.timestamp_at(to_ms.min(ordered_ms - group.query_offset_ms));
         let mut last_ms = Some(ordered_to_ms).filter(|_| !self.order.heals());
-        while self.context.rules.catalogue().get(&scheduled.key).is_some() {
-            if let Some(position) = self.context.positions.borrow().get(&scheduled.key) {
+        while self.context.rules.catalogue().get(scheduled).is_some() {
+            if let Some(position) = self.context.positions.lock().get(&scheduled.key) {
                 // Later evaluations read inputs that are healed.
                 let last_ms = *last_ms.get_or_insert(position.begun_ms);
                 if position.until_ms >= last_ms {

@@ -93,7 +93,7 @@ impl RuleFill<'_> {
         let reads_spans = rules.any(|(other, reads)| other.id == rule.id && *reads);
         let is_fed_by = |edge: &_| outages::feeds(context, edge, scheduled, rule);
         let absent = loop {
-            if context.rules.catalogue().get(&scheduled.key).is_none() {
+            if context.rules.catalogue().get(scheduled).is_none() {
                 return Err(Failure::GroupDeleted);
             }
             let freshness = context.freshness().await.for_tenant(&scheduled.tenant);
@@ -150,7 +150,7 @@ impl RuleFill<'_> {
     /// Hands a correction to the task of the rule group, and waits until that has saved it.
     async fn correct(&self, correction: Correction) -> Result<(), Failure> {
         let positions = &self.context.positions;
-        let task = positions.borrow().get(&self.scheduled.key).map(|own| own.corrections.clone());
+        let task = positions.lock().get(&self.scheduled.key).map(|own| own.corrections.clone());
         let (saved, is_saved) = oneshot::channel();
         let task = task.ok_or(Failure::GroupDeleted)?;
         task.send((self.rule.id, correction, saved)).await.map_err(|_| Failure::GroupDeleted)?;
@@ -178,6 +178,10 @@ impl RuleFill<'_> {
             let id = SeriesId::of(tenant, &labels);
             let wanted = wanted.entry(labels).or_default();
             replaced.extend(samples::reconcile(wanted, &old, may_vanish, chunk.step).then_some(id));
+        }
+        // The results in memory are outdated now, so their readers have to ask the shards.
+        if let Some(position) = context.positions.lock().get_mut(&scheduled.key) {
+            position.complete_from_ms = None;
         }
         let range = TimeRange { from_ms: chunk.start - 1, to_ms: chunk.end };
         context.role.delete(tenant, &replaced, range, context.now_ms()).await??;

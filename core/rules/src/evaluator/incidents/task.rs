@@ -23,6 +23,7 @@ use crate::evaluator::metrics::ExaminationMetrics;
 use crate::evaluator::notification::VALID_MS;
 use crate::evaluator::readiness::Delay;
 use crate::evaluator::role::{Deposed, RoleCheck};
+use crate::slo::Objectives;
 
 /// The interval at which the task looks whether a step that is due has arrived.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,10 +35,15 @@ const GROWING_CHECK_INTERVAL: Duration = Duration::from_secs(11);
 /// its duration.
 const QUICK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval is at least this times the number of tenants, so that all their checks together
+/// cost little.
+const CHECK_INTERVAL_PER_TENANT: Duration = Duration::from_millis(500);
 const CHECK_PAUSE_FACTOR: u32 = 400;
 const GROWING_PAUSE_FACTOR: u32 = 40;
 /// A check also takes long while a shard has no leader, which must not suspend them for hours.
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(15 * 60);
+/// A search with less state computes too briefly to be worth a thread of its own.
+const LARGE_STATE_BYTES: usize = 256 << 10;
 /// In its first minute, the task checks at the quick interval, since a new node often gets history.
 const YOUNG: Duration = Duration::from_secs(60);
 /// An alert is repeated for this long after it was last known to fire: as resolved, in case an
@@ -101,7 +107,7 @@ impl IncidentTask {
             began: Instant::now(),
             check_at: [Instant::now(); 2],
         };
-        while task.context.catalogue.borrow().tenants().any(|other| *other == task.tenant) {
+        while task.context.catalogue.borrow().has_tenant(&task.tenant) {
             let Some(present) = task.present().await else {
                 task.send_alerts();
                 sleep(RETRY_BACKOFF).await;
@@ -170,7 +176,9 @@ impl IncidentTask {
                 } else if self.began.elapsed() < YOUNG {
                     (QUICK_CHECK_INTERVAL, CHECK_PAUSE_FACTOR)
                 } else {
-                    (CHECK_INTERVAL, CHECK_PAUSE_FACTOR)
+                    let tenants = self.context.metrics.examinations.lock().len() as u32;
+                    let shared = (CHECK_INTERVAL_PER_TENANT * tenants).min(MAX_CHECK_PAUSE);
+                    (CHECK_INTERVAL.max(shared), CHECK_PAUSE_FACTOR)
                 };
                 let pause = (factor * duration).clamp(interval, MAX_CHECK_PAUSE);
                 self.check_at[priority as usize] = Instant::now() + pause;
@@ -183,6 +191,18 @@ impl IncidentTask {
         self.watcher.limit_memory(self.memory_share_bytes());
         let IncidentTask { context, tenant, watcher, .. } = self;
         let now_ms = context.now_ms();
+        let is_brief = match work {
+            Work::Follow(present) => {
+                // After a start, the state is still to be read.
+                let is_small = match watcher.heap_bytes() {
+                    0 => !watcher.progress().has_data(),
+                    bytes => bytes < LARGE_STATE_BYTES,
+                };
+                is_small && present.end_ms - watcher.progress().examined_ms <= 2 * STEP_MS
+            }
+            Work::CheckHistory(_) => true,
+            Work::Replay(_) => false,
+        };
         let mut source = context.source.clone();
         // Without a gap, the services of a shard that has been lost since would seem to have stopped.
         if self.has_all_shards {
@@ -209,7 +229,7 @@ impl IncidentTask {
         let mut duration = Duration::ZERO;
         let timed = Box::pin(async {
             let began = Instant::now();
-            let outcome = poll_off_runtime(reads).await;
+            let outcome = if is_brief { reads.await } else { poll_off_runtime(reads).await };
             duration = began.elapsed();
             outcome
         });
@@ -275,8 +295,8 @@ impl IncidentTask {
     }
 
     fn wants_notifications(&self) -> bool {
-        let objectives = self.context.rules.objectives(&self.tenant);
-        objectives.is_ok_and(|objectives| objectives.notifies_incidents())
+        let text = self.context.rules.objectives_text(&self.tenant).unwrap_or_default();
+        !text.is_empty() && Objectives::parse(&text).is_ok_and(|given| given.notifies_incidents())
     }
 
     /// Lets the alerts of the incidents that go on fire.

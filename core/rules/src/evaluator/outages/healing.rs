@@ -63,7 +63,7 @@ impl Healer {
         due.retain(|edge, _| metadata.edges.contains_key(&edge.to_string()));
         let mut orders = BTreeMap::<_, Backfill>::new();
         for edge in as_watermarks(context, &due) {
-            for of in &catalogue.groups {
+            for of in catalogue.groups() {
                 if of.group.rules.iter().any(|rule| feeds(context, &edge, of, rule)) {
                     orders
                         .entry(&of.tenant)

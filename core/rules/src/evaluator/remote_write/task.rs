@@ -114,11 +114,11 @@ impl TargetTask {
         let healing = context.rules.healing(&target.tenant);
         let unhealed = outages::unhealed(context, &healing);
         let mut limits_ms = Vec::new();
-        for of in catalogue.groups.iter().filter(|group| group.tenant == target.tenant) {
+        for of in catalogue.groups_of(&target.tenant) {
             let is_selected =
                 |rule: &&Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
             for rule in of.group.rules.iter().filter(is_selected) {
-                let stored_ms = context.positions.borrow().get(&of.key).map(|own| own.until_ms);
+                let stored_ms = context.positions.lock().get(&of.key).map(|own| own.until_ms);
                 limits_ms.push(stored_ms.unwrap_or(i64::MIN));
                 let edges = unhealed(of.id_of(rule)).into_iter();
                 let edges = edges.filter(|edge| outages::feeds(context, edge, of, rule));
