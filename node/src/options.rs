@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use tributary_access::Access;
 use tributary_config::{Budgets, Config, Edge, Receivers, Store};
 use tributary_disk::real;
 use tributary_identity::{IdentityOptions, Role};
@@ -125,7 +126,11 @@ pub(crate) fn backup(backup: &tributary_config::Backup) -> tributary_backup::Opt
     }
 }
 
-pub(crate) fn series(config: &Config, budgets: &Budgets) -> span_series::Options {
+pub(crate) fn series(
+    config: &Config,
+    budgets: &Budgets,
+    access: Arc<Access>,
+) -> span_series::Options {
     // With the default bounds, those of the edges apply: they may have been set only there.
     let histogram = &config.edge.histogram;
     let bounds_ns = (*histogram != Default::default()).then(|| histogram.bounds_ns());
@@ -137,6 +142,9 @@ pub(crate) fn series(config: &Config, budgets: &Budgets) -> span_series::Options
         memory: MemoryCheck::new(check_query_memory),
         parallel_tasks: config.query.thread_count(),
         wrap_task: Arc::new(|task| Box::pin(tributary_memory::CountedQuery::new(task))),
+        charge: Arc::new(move |tenant| {
+            tributary_memory::charge_query(|| access.account(tenant).cpu.clone());
+        }),
         ..span_series::Options::default()
     }
 }

@@ -137,6 +137,7 @@ impl Control {
 
     /// The metrics about tenants' limits, the other nodes, the relay and the disk.
     pub fn collect(&self) -> Vec<Metric> {
+        self.usage.measure_shards();
         let mut metrics = Vec::new();
         if self.cluster.leader(RaftGroupId::METADATA) == Some(self.cluster.id()) {
             metrics.extend(self.cardinality.collect());

@@ -177,6 +177,9 @@ fn combine(by_node: &[TenantUse], with: fn(f64, f64) -> f64) -> TenantUse {
         spans_per_second: of(|used| used.spans_per_second),
         samples_per_second: of(|used| used.samples_per_second),
         running_queries: of(|used| used.running_queries as f64) as u64,
+        cpus: of(|used| used.cpus),
+        memory_bytes: of(|used| used.memory_bytes as f64) as u64,
+        stored_bytes: of(|used| used.stored_bytes as f64) as u64,
         ..TenantUse::default()
     }
 }

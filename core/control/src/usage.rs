@@ -10,6 +10,7 @@ use tributary_metadata::id_text;
 use tributary_proto::link::{NodeUsage, Request, Usage, UsageResponse};
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;
+use tributary_store::TenantSizes;
 
 use crate::status::EdgeReports;
 
@@ -38,9 +39,22 @@ impl UsageService {
 
     pub(crate) fn own_usage(&self) -> UsageResponse {
         let mut nodes = self.reports.usage();
+        self.measure_shards();
         let tenants = self.cluster.access().current_use();
         nodes.push(NodeUsage { id: id_text(self.cluster.id()), tenants });
         UsageResponse { nodes }
+    }
+
+    /// Notes in each tenant's account what it has in the shards of this core.
+    pub(crate) fn measure_shards(&self) {
+        let sizes = TenantSizes::of(&self.cluster.store().views());
+        let access = self.cluster.access();
+        sizes.tenants().for_each(|tenant| drop(access.account(tenant)));
+        for account in access.accounts() {
+            let size = sizes.get(&account.tenant);
+            account.shard_memory_bytes.set(size.memory_bytes);
+            account.stored_bytes.set(size.stored_bytes);
+        }
     }
 }
 

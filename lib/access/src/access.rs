@@ -120,6 +120,10 @@ impl Access {
             .clone()
     }
 
+    pub fn accounts(&self) -> Vec<Arc<Account>> {
+        self.accounts.read().values().cloned().collect()
+    }
+
     /// The use of each tenant that has any, by name.
     pub fn current_use(&self) -> BTreeMap<String, TenantUse> {
         let accounts = self.accounts.read();

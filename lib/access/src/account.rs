@@ -1,14 +1,17 @@
 //! The resources that one tenant uses in one process.
 
+use std::sync::Arc;
+
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_model::{Limit, LimitExceeded, SeriesId, Tenant};
 use tributary_proto::node::TenantUse;
-use tributary_runtime::{Counter, Gauge, Metric, metric_specs};
+use tributary_runtime::{Counter, CpuMeter, Gauge, Metric, metric_specs};
 
 use crate::active_series::ActiveSeries;
 use crate::rate::{OverLimit, Rate};
+use crate::recent_bytes::RecentBytes;
 use crate::rejections::Rejections;
 use crate::tenant::Limits;
 
@@ -30,6 +33,14 @@ metric_specs! {
     Gauge "tributary_tenant_active_series_bytes" ["tenant"] => ACTIVE_SERIES_BYTES;
     /// Queries of the tenant that are running on this core.
     Gauge "tributary_tenant_running_queries" ["tenant"] => RUNNING_QUERIES;
+    /// The CPU time of this node for the tenant: for reading its requests, and for its queries, rules
+    /// and search for incidents. It leaves out the network and the storing of data.
+    Counter "tributary_tenant_cpu_seconds_total" ["tenant"] => CPU;
+    /// The memory of this node for the tenant: its label sets, its data that is not stored in shards
+    /// yet, and the catalogue of its stored data. It leaves out queries and shared caches.
+    Gauge "tributary_tenant_memory_bytes" ["tenant"] => MEMORY;
+    /// The size of the tenant's data in the shards of this core, before RocksDB compresses it.
+    Gauge "tributary_tenant_stored_bytes" ["tenant"] => STORED;
 }
 
 /// What a rate counts.
@@ -47,6 +58,16 @@ pub struct Account {
     /// Requests that were rejected because of a limit or a share.
     pub refused: Counter,
     pub running_queries: Gauge,
+    pub cpu: Arc<CpuMeter>,
+    /// The rate of `cpu`, in microseconds.
+    cpu_rate: Mutex<Rate>,
+    /// The memory of its groups in the edge.
+    pub groups_bytes: Gauge,
+    /// Its memory in the shards of this core.
+    pub shard_memory_bytes: Gauge,
+    /// Its data in the shards of this core.
+    pub stored_bytes: Gauge,
+    unflushed: Mutex<RecentBytes>,
     active_series: Mutex<ActiveSeries>,
     rejections: Mutex<Rejections>,
 }
@@ -58,6 +79,12 @@ impl Account {
             rates: [(); 2].map(|()| Mutex::new(Rate::new(Instant::now()))),
             refused: Counter::default(),
             running_queries: Gauge::default(),
+            cpu: Arc::default(),
+            cpu_rate: Mutex::new(Rate::new(Instant::now())),
+            groups_bytes: Gauge::default(),
+            shard_memory_bytes: Gauge::default(),
+            stored_bytes: Gauge::default(),
+            unflushed: Mutex::new(RecentBytes::new(Instant::now())),
             active_series: Mutex::new(ActiveSeries::new(Instant::now())),
             rejections: Mutex::default(),
         }
@@ -114,13 +141,36 @@ impl Account {
         self.rate(volume).fill(amount);
     }
 
+    /// Takes note of a record in the edge's journal, whose data stays in memory until its flush.
+    pub fn add_unflushed(&self, bytes: u64) {
+        self.unflushed.lock().add(bytes, Instant::now());
+    }
+
+    /// An estimate of its data that waits for a flush, in bytes.
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.unflushed.lock().get(Instant::now())
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        let active_series = self.active_series.lock().bytes() as u64;
+        self.groups_bytes.get()
+            + self.unflushed_bytes()
+            + self.shard_memory_bytes.get()
+            + active_series
+    }
+
     pub(crate) fn current_use(&self) -> TenantUse {
         let now = Instant::now();
+        let mut cpu_rate = self.cpu_rate.lock();
+        cpu_rate.total = self.cpu.total().as_micros() as u64;
         TenantUse {
             spans_per_second: self.rate(Volume::Spans).per_second(now),
             samples_per_second: self.rate(Volume::Samples).per_second(now),
             running_queries: self.running_queries.get(),
             rejected: self.rejections.lock().recent(now),
+            cpus: cpu_rate.per_second(now) / 1e6,
+            memory_bytes: self.memory_bytes(),
+            stored_bytes: self.stored_bytes.get(),
         }
     }
 
@@ -132,6 +182,9 @@ impl Account {
             SAMPLES.of(&[tenant], total(Volume::Samples)),
             REFUSED.read(&[tenant], &self.refused),
             RUNNING_QUERIES.read(&[tenant], &self.running_queries),
+            CPU.of(&[tenant], self.cpu.total().as_secs_f64()),
+            MEMORY.of(&[tenant], self.memory_bytes() as f64),
+            STORED.read(&[tenant], &self.stored_bytes),
         ];
         let active_series = self.count_active_series();
         if active_series > 0 {

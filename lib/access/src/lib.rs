@@ -30,6 +30,7 @@ mod credentials;
 mod key;
 mod name_sampler;
 mod rate;
+mod recent_bytes;
 mod refusal_log;
 mod rejections;
 mod secret;

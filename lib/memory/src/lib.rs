@@ -22,7 +22,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::{Duration, Instant};
 
 use mimalloc::MiMalloc;
-pub use queries::{CountedQuery, QueryBudget, QueryMemoryError, check_query, count_read};
+pub use queries::{
+    CountedQuery, QueryBudget, QueryMemoryError, charge_query, check_query, count_read,
+};
 use tributary_runtime::{Metric, MetricSpec, metric_specs};
 
 /// The allocator of the process, for `#[global_allocator]`.

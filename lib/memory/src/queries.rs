@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use tributary_disk::real::BlockingRead;
 use tributary_model::Tenant;
-use tributary_runtime::{Budget, Permit, Share};
+use tributary_runtime::{Budget, CpuMeter, Permit, Share};
 
 use crate::{ALLOCATED_BY_QUERIES, THREAD_COUNT, queries_bytes};
 
@@ -55,6 +55,9 @@ struct QueryMemory {
     lock: OnceLock<Permit<Tenant>>,
     /// Whether the query was denied memory because another query had the lock.
     was_refused: AtomicBool,
+    cpu: CpuMeter,
+    /// The meter to which `cpu` is added when the query ends.
+    payer: OnceLock<Arc<CpuMeter>>,
 }
 
 static MEMORY_LOCK: LazyLock<Budget<Tenant>> = LazyLock::new(|| Budget::new(1));
@@ -65,6 +68,12 @@ static LOCK_HOLDER: Mutex<Weak<QueryMemory>> = Mutex::new(Weak::new());
 /// a query, everything is allowed.
 pub fn check_query(more_bytes: usize) -> Result<(), QueryMemoryError> {
     POLLED.with_borrow(|query| query.as_ref().map_or(Ok(()), |query| query.check(more_bytes)))
+}
+
+/// Has the CPU time of the query that this thread is polling added to a meter, once it has ended.
+/// Only the first call for a query has an effect.
+pub fn charge_query(meter: impl FnOnce() -> Arc<CpuMeter>) {
+    POLLED.with_borrow(|query| query.as_ref().map(|query| _ = query.payer.get_or_init(meter)));
 }
 
 /// A query with up to this much memory runs even if memory is short.
@@ -79,6 +88,8 @@ impl QueryMemory {
             budget,
             lock: OnceLock::new(),
             was_refused: AtomicBool::new(false),
+            cpu: CpuMeter::default(),
+            payer: OnceLock::new(),
         })
     }
 
@@ -141,6 +152,9 @@ impl Drop for QueryMemory {
     /// The lock is released after this, so the next query finds the memory free.
     fn drop(&mut self) {
         ALLOCATED_BY_QUERIES.fetch_sub(self.bytes.load(Relaxed), Relaxed);
+        if let Some(payer) = self.payer.get() {
+            payer.add(self.cpu.total());
+        }
     }
 }
 
@@ -207,7 +221,7 @@ impl<T> CountedQuery<T> {
     }
 }
 
-/// Adds what `step` allocates and frees to the memory of a query.
+/// Adds what `step` allocates and frees to the memory of a query, and its CPU time to the query's.
 fn counted<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
     /// Ends the count even if the query panics.
     struct Step<'a> {
@@ -232,8 +246,9 @@ fn counted<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
         count.set_in_query(true);
         (is_in_query, count.query_bytes.take())
     });
+    let is_nested = polled.is_some();
     let _step = Step { memory, is_in_query, query_bytes, polled };
-    step()
+    if is_nested { step() } else { memory.cpu.measure(step) }
 }
 
 /// Counts the memory of a read on another thread for the query that is being polled here, if any.

@@ -4,13 +4,15 @@
 //!   a server outside the cluster ends with an [`Outcome`], which says whether to retry it.
 //! - Tasks: a [`TaskGroup`] starts and supervises them, [`Shutdown`] tells them to stop, and
 //!   [`off_runtime()`] keeps a long computation from stalling the others.
-//! - Limits: a [`Budget`] of bytes or slots makes work wait, or refuses it.
+//! - Limits: a [`Budget`] of bytes or slots makes work wait, or refuses it. A [`CpuMeter`] adds up
+//!   the CPU time of work.
 //! - The node's own metrics: [`metrics!`] declares a [`Counter`], a [`Gauge`] or a [`Histogram`].
 
 mod backoff;
 mod budget;
 mod clock;
 mod cluster_clock;
+mod cpu_meter;
 mod histogram;
 mod metric;
 mod metric_spec;
@@ -25,6 +27,7 @@ pub use backoff::Backoff;
 pub use budget::{Budget, BudgetMetrics, NamedBudget, Permit, Share, fits_share};
 pub use clock::{Clock, DAY_MS, MAX_CLOCK_OFFSET_MS, SystemClock};
 pub use cluster_clock::ClusterClock;
+pub use cpu_meter::CpuMeter;
 pub use histogram::Histogram;
 pub use metric::{Counter, Distribution, Gauge, Instrument, Metric, MetricSample, MetricValue};
 pub use metric_spec::{Breakdown, MetricKind, MetricSpec};

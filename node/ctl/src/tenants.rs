@@ -162,12 +162,29 @@ fn to_json(tenant: &TenantStatus) -> serde_json::Value {
         "samples_per_second": of(|used| used.samples_per_second, tenant.samples_per_second_limit),
         "concurrent_queries": of(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
         "label_sets": { "total": tenant.label_sets, "limit": tenant.label_sets_limit, "full": tenant.is_full },
+        "cpus": total.cpus,
+        "memory_bytes": total.memory_bytes,
+        "stored_bytes": total.stored_bytes,
     })
 }
 
 fn print_table(tenants: &[TenantStatus]) {
-    let header = ["NAME", "API KEYS", "SPANS/S", "SAMPLES/S", "LABEL SETS TODAY", "QUERIES"]
-        .map(str::to_owned);
+    let header = [
+        "NAME",
+        "API KEYS",
+        "SPANS/S",
+        "SAMPLES/S",
+        "LABEL SETS TODAY",
+        "QUERIES",
+        "CPU",
+        "MEMORY",
+        "DISK",
+    ]
+    .map(str::to_owned);
+    let totals = || tenants.iter().filter_map(|tenant| tenant.total.as_ref());
+    let resources: [fn(&TenantUse) -> f64; 3] =
+        [|used| used.cpus, |used| used.memory_bytes as f64, |used| used.stored_bytes as f64];
+    let resources = resources.map(|amount| (amount, totals().map(amount).sum::<f64>()));
     let row = |tenant: &TenantStatus| {
         let total = tenant.total.clone().unwrap_or_default();
         let highest = tenant.highest.clone().unwrap_or_default();
@@ -178,6 +195,9 @@ fn print_table(tenants: &[TenantStatus]) {
             None => format!("{:.0}", field(&total)),
         };
         let limit = tenant.label_sets_limit.map(|limit| format!(" of {limit}")).unwrap_or_default();
+        let [cpu, memory, disk] = resources.map(|(amount, of_all)| {
+            format!("{:.1}%", if of_all > 0.0 { 100.0 * amount(&total) / of_all } else { 0.0 })
+        });
         [
             tenant.name.clone(),
             tenant.keys.to_string(),
@@ -185,6 +205,9 @@ fn print_table(tenants: &[TenantStatus]) {
             of(|used| used.samples_per_second, tenant.samples_per_second_limit),
             format!("{}{limit}{}", tenant.label_sets, if tenant.is_full { ", full" } else { "" }),
             of(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
+            cpu,
+            memory,
+            disk,
         ]
     };
     print!("{}", table([header].into_iter().chain(tenants.iter().map(row)).collect()));

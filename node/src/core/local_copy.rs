@@ -12,6 +12,7 @@ use axum::extract::Request;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tower::ServiceExt;
+use tributary_access::Access;
 use tributary_api::{self as api, Workers};
 use tributary_config::{Budgets, Config};
 use tributary_control::DiskSpace;
@@ -59,6 +60,7 @@ struct Host {
     folder: PathBuf,
     config: Config,
     budgets: Budgets,
+    access: Arc<Access>,
     rules: tributary_rules::Options,
     disk_space: watch::Receiver<DiskSpace>,
 }
@@ -75,6 +77,7 @@ pub(crate) fn start(
     let host = Host {
         folder: process.options().data.join(DIR),
         budgets: *process.budgets(),
+        access: process.access(),
         rules: rule_options(process, name)?,
         disk_space: process.disk_space(),
         config: config.clone(),
@@ -203,7 +206,7 @@ impl CopyHost for Host {
             store,
             // The built-in edge gets no data, but queries wait for its watermark.
             edge: options::edge(&config.edge, budgets, "edge", &Labels::default()),
-            series: options::series(config, budgets),
+            series: options::series(config, budgets, self.access.clone()),
             rules: self.rules.clone(),
             ..tributary_core::Options::default()
         };

@@ -165,7 +165,7 @@ async fn start_core(
         scrub_every: config.store.scrub.interval.get(),
         drain_delay: process.stop_delay(),
         edge: process.edge_options("edge", &Labels::default()),
-        series: options::series(config, process.budgets()),
+        series: options::series(config, process.budgets(), process.access()),
         rules,
         backup: options::backup(&config.backup),
         table: options::parquet_export(&config.parquet_export)

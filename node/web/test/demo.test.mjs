@@ -177,6 +177,8 @@ test("the cluster's view shows the ingest rate, the disk, and the memory by cons
   const row = memory.getByRole("row", { name: /RocksDB's block cache/ });
   assert.match(await row.first().innerText(), /\d\s%\s+[\d,.]+\s[MG]iB$/);
   await memory.locator("canvas").waitFor();
+  const tenants = page.getByRole("region", { name: "Tenants" });
+  assert.match(await tenants.getByRole("row", { name: /^default/ }).innerText(), /[1-9][\d.]*\s%/);
 });
 
 test("a copied link has fixed times", async () => {

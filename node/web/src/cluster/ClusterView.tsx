@@ -6,6 +6,7 @@ import { Copyable } from "../ui/Copy";
 import { Destinations } from "./Destinations";
 import { EdgeGraphs } from "./EdgeGraphs";
 import { Memory } from "./Memory";
+import { Tenants } from "./Tenants";
 import { Usage } from "./Usage";
 import { findProblems } from "./problems";
 import { type ClusterState, loadState } from "./state";
@@ -31,6 +32,7 @@ export function ClusterView() {
       <Cores {...state} />
       {state.cores.length > 1 && <Links {...state} />}
       <Memory />
+      <Tenants />
       <Backup {...state} />
       <Targets targets={state.targets} />
     </>

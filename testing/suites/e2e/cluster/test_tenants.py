@@ -91,3 +91,17 @@ def test_sums_count_towards_the_limit_of_label_sets_but_instances_and_aggregates
         return {one["name"]: one["label_sets"]["total"] for one in exposed.cores[0].ctl("tenant", "list")}["counted"]
 
     assert eventually(label_sets, every=1) == 2
+
+
+def test_the_list_shows_which_tenant_uses_the_cpu_and_the_memory(exposed):
+    (core, edge), _ = exposed.tenant_clients("busy"), exposed.tenant_clients("idle")
+    otlp.send(edge, [span for n in range(300) for span in otlp.spans(1, "web", f"op-{n}")])
+    core.await_total(CALLS, 300)
+
+    def busy_one_uses_more():
+        core.query(CALLS)
+        by_name = {one["name"]: one for one in exposed.cores[0].ctl("tenant", "list")}
+        busy, idle = by_name["busy"], by_name["idle"]
+        return busy["cpus"] > idle["cpus"] and busy["memory_bytes"] > idle["memory_bytes"] + 20_000
+
+    eventually(busy_one_uses_more, every=1)
