@@ -67,7 +67,7 @@ impl World {
             .state
             .prepare_flush(PRODUCER, ENDED, to_s * 1000, 4, |_| false)
             .expect("has something");
-        self.state.apply(Index(self.next), Record::Flush(flush.record)).expect("names nothing");
+        self.state.apply(Index(self.next), Record::Flush(flush)).expect("names nothing");
         self.next += 1;
     }
 

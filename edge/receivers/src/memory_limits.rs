@@ -15,6 +15,9 @@
 //! stay resident for some milliseconds. A flush cannot be rejected, and needs memory to be encoded
 //! and stored. Groups have a limit of their own, since what is counted must not depend on what else
 //! uses memory.
+//!
+//! Among several tenants, each is rejected once its unflushed data exceeds the memory that is left
+//! below the soft limit. So the one that sends the most is rejected first.
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,6 +44,11 @@ impl MemoryLimits {
     pub fn used_above_soft_limit(&self) -> Option<usize> {
         let used = (self.used_bytes)();
         (used > self.soft_bytes).then_some(used)
+    }
+
+    /// The memory that is left below the soft limit.
+    pub fn free_bytes(&self) -> usize {
+        self.soft_bytes.saturating_sub((self.used_bytes)())
     }
 
     /// Whether a body that holds `held` bytes may take `more`. With 0 bytes held, the body is a new

@@ -39,7 +39,7 @@ use tributary_wal::streams::{
 };
 
 use crate::disk_reserve::{DiskReserve, Purpose};
-use crate::journal::journal_state::batch;
+use crate::journal::flush::batch;
 use crate::metrics::EdgeMetrics;
 
 /// The size of a segment, in bytes. Disk space is freed by whole segments.

@@ -43,16 +43,16 @@ impl Consumer for EdgeHandle {
     }
 
     fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
-        let prepared = match request.signal {
-            Signal::Traces => self.prepare_spans(&request)?,
-            Signal::Metrics => self.prepare_metrics(&request)?,
-            Signal::Logs | Signal::Profiles => self.prepare_unstored(&request)?,
-        };
+        let account = self.tenants.access.account(&request.tenant);
+        let prepared = account.cpu.measure(|| match request.signal {
+            Signal::Traces => self.prepare_spans(&request),
+            Signal::Metrics => self.prepare_metrics(&request),
+            Signal::Logs | Signal::Profiles => self.prepare_unstored(&request),
+        })?;
         let Some(invalid) = request.invalid else { return Ok(prepared) };
         // A warning counts as one rejection if the request has nothing that could be read.
         let rejected = invalid.rejected.max(u64::from(prepared.items == 0));
         let is_reported = rejected > 0 && !prepared.is_retry;
-        let account = self.tenants.access.account(&request.tenant);
         Ok(prepared.map(move |partial| {
             if is_reported {
                 account.reject("invalid_json", rejected, &invalid.message);

@@ -18,6 +18,7 @@ use tributary_access::{
 use tributary_model::{HaLabels, Layout, OtlpMetrics, Tenant};
 use tributary_otlp::{Config, GroupLimits, GroupTable, RecentCalls, ServiceNames, TenantLimits};
 use tributary_receivers::MemoryLimits;
+use tributary_runtime::fits_share;
 
 use crate::dedup::{Dedup, RunningTime};
 use crate::input::walker_pool::WalkerPool;
@@ -164,13 +165,17 @@ impl Tenants {
         updated
     }
 
-    /// Checks a tenant's rate, and its shares of the journal and of the fingerprints.
+    /// Checks a tenant's rate, and its shares of the memory, the journal and the fingerprints.
     pub(crate) fn admit(&self, tenant: &EdgeTenant, volume: Volume) -> Result<(), OverLimit> {
         tenant.account.admit(volume, tenant.limits)?;
         if !tenant.is_shared {
             return Ok(());
         }
         let refuse = |what| Err(tenant.account.refuse(what, SHARE_RETRY_S));
+        let free_bytes = self.memory_limits.free_bytes() as u64;
+        if !fits_share(tenant.account.unflushed_bytes(), free_bytes) {
+            return refuse("has filled its share of the edge's memory, which is nearly used up");
+        }
         let end = self.journal_end.load(Relaxed);
         let bytes = self.metrics.journal_bytes.get();
         let fingerprints = self.dedup.occupancy(self.running.now());
@@ -196,6 +201,7 @@ impl Tenants {
     pub(crate) fn add_record(&self, tenant: &EdgeTenant, volume: Volume, record_bytes: usize) {
         let bytes = record_bytes as u64;
         let end = self.journal_end.fetch_add(bytes, Relaxed) + bytes;
+        tenant.account.add_unflushed(bytes);
         if !tenant.is_shared {
             return;
         }

@@ -13,22 +13,21 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tracing::warn;
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{DeltaSet, Layout, LayoutId, RequestSamples, SampleRow, WindowEnd};
+use tributary_model::{Layout, LayoutId, RequestSamples, SampleRow, WindowEnd};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable, RequestDeltas, Totals, WindowDeltas};
-use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
+use tributary_proto::{ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffsets;
 use tributary_wal::Index;
-use xxhash_rust::xxh3::xxh3_128;
 
+use crate::journal::flush::{Flush, FlushedBatches};
 use crate::journal::last_flushes::LastFlushes;
 use crate::journal::record::{
     DefinitionsRecord, FlushRecord, FlushScope, GroupDefinition, JournalCheckpoint, LastSeqs,
     ProducerCheckpoint, Record, RequestRecord,
 };
-use crate::journal::windows::{OpenWindows, Payloads};
+use crate::journal::windows::OpenWindows;
 
 #[derive(Debug)]
 pub(crate) struct JournalState {
@@ -66,16 +65,6 @@ struct ProducerState {
     is_damaged: bool,
 }
 
-/// The batches of one flush. Shards without a batch only receive the flush's watermark.
-pub(crate) type FlushedBatches = Vec<DeltaBatch>;
-
-/// A flush whose record is not in the journal yet. It is encoded already, since the record states
-/// the number of its batches.
-pub(crate) struct PreparedFlush {
-    pub(crate) record: FlushRecord,
-    payloads: Payloads,
-}
-
 impl JournalState {
     pub(crate) fn new(groups: Arc<GroupTable>) -> Self {
         JournalState {
@@ -108,7 +97,7 @@ impl JournalState {
                 self.offsets.extend(request.header.offset);
             }
             Record::Samples { producer, content } => self.merge_samples(at, producer, content),
-            Record::Flush(flush) => return Ok(Some(self.replay_flush(at, flush))),
+            Record::Flush(flush) => return Ok(Some(self.flush(at, flush).encode())),
             Record::Checkpoint(checkpoint) => self.apply_checkpoint(checkpoint),
             Record::Closed { producer } => {
                 self.producers.remove(&producer);
@@ -176,9 +165,10 @@ impl JournalState {
         state.open.deltas().window_ends().next().map(|end| end.0)
     }
 
-    /// Prepares the flush of a producer's windows to this number of shards, or returns `None` if
-    /// there is nothing to flush. `is_known` tells for each series whether its shard has the
-    /// labels. The record has its results, so that a replay derives the same batches.
+    /// The record for a flush of a producer's windows to this number of shards, or `None` if there
+    /// is nothing to flush. `is_known` tells for each series whether its shard has the labels. The
+    /// record has its results, so that a replay derives the same batches. It has to be the next
+    /// record that is applied.
     pub(crate) fn prepare_flush(
         &self,
         producer: ProducerId,
@@ -186,12 +176,9 @@ impl JournalState {
         watermark_ms: i64,
         shards: u16,
         mut is_known: impl FnMut(&SampleRow<'_>) -> bool,
-    ) -> Option<PreparedFlush> {
+    ) -> Option<FlushRecord> {
         let state = self.producers.get(&producer);
         let state = state.filter(|state| state.open.would_take(scope, watermark_ms))?;
-        // A shard that has the number of a damaged producer's first batch may have counted the
-        // others with it.
-        let max_batches = |_| if state.is_damaged { 1 } else { usize::MAX };
         let mut series = state.open.series();
         for row in &mut series {
             row.is_known = is_known(row);
@@ -200,19 +187,18 @@ impl JournalState {
         if !known_series.contains(&true) {
             known_series.clear();
         }
-        let payloads =
-            state.open.batches(scope, watermark_ms, &series, shards, max_batches, &self.groups);
-        let counts = payloads.iter().map(|(shard, all)| (ShardId(*shard), all.len() as u32));
-        let last_seqs = padded(&state.last_seqs, shards.into());
-        let record = FlushRecord {
+        let counts = state.open.batch_counts(scope, watermark_ms, &series, shards, &self.groups);
+        // A shard that has the number of a damaged producer's first batch may have counted the
+        // others with it.
+        let limited = |(shard, count)| (ShardId(shard), if state.is_damaged { 1 } else { count });
+        Some(FlushRecord {
             producer,
             scope,
             watermark_ms,
-            last_seqs,
+            last_seqs: padded(&state.last_seqs, shards.into()),
             known_series,
-            batches: counts.collect(),
-        };
-        Some(PreparedFlush { record, payloads })
+            batches: counts.into_iter().map(limited).collect(),
+        })
     }
 
     /// A checkpoint of this state. It leaves out the flush `stored`, whose batches are in the
@@ -362,66 +348,23 @@ impl JournalState {
         Ok(deltas)
     }
 
-    fn replay_flush(&mut self, at: Index, record: FlushRecord) -> FlushedBatches {
+    /// Applies the flush whose record has the index `at`.
+    pub(crate) fn flush(&mut self, at: Index, record: FlushRecord) -> Flush {
         self.set_last_seqs(record.producer, &record.last_seqs);
-        let FlushRecord { producer, scope, watermark_ms, last_seqs, known_series, batches } =
-            &record;
-        let open = &self.producers[producer].open;
-        let shards = last_seqs.len() as u16;
-        let mut series = open.series();
-        // If damaged requests are missing, the bits belong to other series. All keep their labels.
-        let has_grown = !known_series.is_empty() && known_series.len() != series.len();
-        // The labels would push content into later batches, which a shard that has the first batch
-        // would count again.
-        let max_batches = |shard| match batches.get(&ShardId(shard)) {
-            Some(count) if !has_grown => *count as usize,
-            _ => 1,
-        };
-        if !has_grown {
-            for (row, is_known) in series.iter_mut().zip(known_series) {
-                row.is_known = *is_known;
-            }
-        }
-        let payloads =
-            open.batches(*scope, *watermark_ms, &series, shards, max_batches, &self.groups);
-        self.flush(at, PreparedFlush { record, payloads })
-    }
-
-    /// Applies the flush whose record has the index `at`. No other record may have been applied
-    /// since it was prepared.
-    pub(crate) fn flush(&mut self, at: Index, prepared: PreparedFlush) -> FlushedBatches {
-        let PreparedFlush { record: flush, mut payloads } = prepared;
         let running_ms = self.running_ms;
         let keeps_totals = self.keeps_totals;
-        let state = self.producer(flush.producer);
-        state.last_seqs = last_seqs_after(&flush);
-        state.watermark_ms = Some(flush.watermark_ms);
-        let taken = state.open.take(flush.scope, flush.watermark_ms);
-        state.last_flushes.record(&taken.deltas, running_ms);
+        let state = self.producer(record.producer);
+        state.last_seqs = last_seqs_after(&record);
+        state.watermark_ms = Some(record.watermark_ms);
+        let windows = state.open.take(record.scope, record.watermark_ms);
+        state.last_flushes.record(windows.deltas(), running_ms);
         if keeps_totals {
-            state.totals.add(&taken.deltas);
+            state.totals.add(windows.deltas());
         }
-        let mut batches = Vec::new();
-        for (&shard, &count) in &flush.batches {
-            let last_seq = flush.last_seqs[usize::from(shard.0)];
-            let mut of_shard = payloads.remove(&shard.0).unwrap_or_default();
-            // Damage may have left less data. Empty batches keep the numbers without a gap.
-            of_shard.resize_with(count as usize, || DeltaSet::default().encode());
-            for (number, payload) in (1..=count).zip(of_shard) {
-                let seq = Seq(last_seq.0 + u64::from(number));
-                // The windows are complete once the last batch is there.
-                let watermark_ms = if number == count { flush.watermark_ms } else { i64::MIN };
-                batches.push(batch(flush.producer, shard, seq, watermark_ms, payload));
-            }
+        if !record.batches.is_empty() {
+            self.unstored.insert(at, windows.first_needed().unwrap_or(at));
         }
-        if !payloads.is_empty() {
-            let shards = payloads.len();
-            warn!(%at, shards, "after journal damage, a flush has data for shards that had no batch in it; the data is dropped");
-        }
-        if !batches.is_empty() {
-            self.unstored.insert(at, taken.first_needed.unwrap_or(at));
-        }
-        batches
+        Flush { at, record, windows, groups: self.groups.clone() }
     }
 
     /// Applies a checkpoint: producers that it does not name are closed, and flushes that it does
@@ -487,17 +430,6 @@ fn last_seqs_after(flush: &FlushRecord) -> LastSeqs {
         }
     }
     last_seqs
-}
-
-pub(crate) fn batch(
-    producer: ProducerId,
-    shard: ShardId,
-    seq: Seq,
-    watermark_ms: i64,
-    payload: Vec<u8>,
-) -> DeltaBatch {
-    let digest = Digest(xxh3_128(&payload));
-    DeltaBatch { producer, shard, seq, digest, watermark_ms, payload: Bytes::from(payload) }
 }
 
 #[cfg(test)]

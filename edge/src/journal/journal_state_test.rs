@@ -3,9 +3,9 @@
 
 use std::fmt::Write;
 
-use tributary_model::{BATCH_TARGET_BYTES, Group, Tenant};
+use tributary_model::{BATCH_TARGET_BYTES, DeltaSet, Group, Tenant};
 use tributary_otlp::ConfigVersion;
-use tributary_proto::{BootId, EdgeId};
+use tributary_proto::{BootId, DeltaBatch, EdgeId};
 
 use super::*;
 use crate::dedup::{Fingerprint, Uptime};
@@ -117,7 +117,7 @@ impl TestEdge {
             writeln!(self.script, "- {what}: nothing to take").unwrap();
             return None;
         };
-        let at = self.append(Record::Flush(flush.record));
+        let at = self.append(Record::Flush(flush));
         let named =
             self.unstored[&at].iter().map(|batch| format!(" {}#{}", batch.shard, batch.seq));
         let named: String = named.collect();
@@ -306,7 +306,8 @@ fn many_samples_are_cut_into_parts() {
     state.merge_samples(Index(1), producer(1), samples.finish());
     let flush =
         state.prepare_flush(producer(1), ENDED, 0, SHARDS, |_| false).expect("there are samples");
-    let largest = state.flush(Index(2), flush).iter().map(|batch| batch.payload.len()).max();
+    let largest =
+        state.flush(Index(2), flush).encode().iter().map(|batch| batch.payload.len()).max();
     assert!(largest.is_some_and(|bytes| bytes < 2 * BATCH_TARGET_BYTES), "{largest:?}");
 }
 
@@ -322,7 +323,7 @@ fn many_points_of_one_series_are_cut_into_parts() {
     let flush =
         state.prepare_flush(producer(1), ENDED, 0, SHARDS, |_| false).expect("there are samples");
     let mut all = DeltaSet::default();
-    for batch in state.flush(Index(40), flush) {
+    for batch in state.flush(Index(40), flush).encode() {
         assert!(batch.payload.len() < 2 * BATCH_TARGET_BYTES);
         all.merge(DeltaSet::decode(&batch.payload).expect("valid"));
     }
@@ -349,10 +350,10 @@ fn a_replay_leaves_out_the_same_labels_unless_a_request_is_missing() {
     let mut live = with(&requests);
     let is_known = |row: &SampleRow<'_>| row.labels.contains(&b'a');
     let flush = live.prepare_flush(producer(1), ENDED, 0, SHARDS, is_known).expect("has samples");
-    let record = Record::decode(&Record::Flush(flush.record.clone()).encode().into()).unwrap();
+    let record = Record::decode(&Record::Flush(flush.clone()).encode().into()).unwrap();
     let replayed = |requests| with(requests).apply(Index(3), record.clone()).unwrap().unwrap();
     let has_all_labels = |batch: &DeltaBatch| DeltaSet::decode(&batch.payload).is_ok();
-    let batches = live.flush(Index(3), flush);
+    let batches = live.flush(Index(3), flush).encode();
     assert!(!batches.iter().all(has_all_labels));
     assert_eq!(replayed(&requests), batches);
     assert!(replayed(&requests[1..]).iter().all(has_all_labels));
@@ -387,8 +388,8 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
     }
     let flush =
         live.prepare_flush(producer(1), ENDED, 10_000, SHARDS, |_| false).expect("has data");
-    let again = replayed.apply(Index(3), Record::Flush(flush.record.clone())).unwrap();
-    let batches = live.flush(Index(3), flush);
+    let again = replayed.apply(Index(3), Record::Flush(flush.clone())).unwrap();
+    let batches = live.flush(Index(3), flush).encode();
     assert!(again.as_ref() == Some(&batches));
     let mut sum = DeltaSet::default();
     batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(&batch.payload).unwrap()));
@@ -398,9 +399,10 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
     let batches = Vec::from_iter(batches.into_iter().filter(|batch| batch.shard == ShardId(0)));
     let numbers = batches.iter().map(|batch| (batch.shard.0, batch.seq.0, batch.watermark_ms));
     let none = i64::MIN;
-    assert_eq!(Vec::from_iter(numbers), [(0, 1, none), (0, 2, none), (0, 3, none), (0, 4, 10_000)]);
+    let expected = [(0, 1, none), (0, 2, none), (0, 3, none), (0, 4, none), (0, 5, 10_000)];
+    assert_eq!(Vec::from_iter(numbers), expected, "the last one is empty");
     assert!(batches.iter().all(|batch| batch.payload.len() < BATCH_TARGET_BYTES + 2000));
-    assert_eq!(replayed.last_seq(producer(1), ShardId(0)), Seq(4));
+    assert_eq!(replayed.last_seq(producer(1), ShardId(0)), Seq(5));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Write-ahead log (WAL): the edge's journal, with its records, the state that follows from them,
 //! and its replay and trimming.
 
+pub(crate) mod flush;
 pub(crate) mod journal_state;
 pub(crate) mod journal_trimmer;
 mod last_flushes;

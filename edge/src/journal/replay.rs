@@ -7,7 +7,8 @@ use tributary_wal::{Index, Recovered, SegmentLog};
 
 use crate::dedup::{CompletedRequest, Dedup};
 use crate::error::EdgeError;
-use crate::journal::journal_state::{FlushedBatches, JournalState};
+use crate::journal::flush::FlushedBatches;
+use crate::journal::journal_state::JournalState;
 use crate::journal::record::{Record, RequestHeader};
 
 /// The findings of a replay, besides the journal's state.

@@ -21,16 +21,6 @@ pub(crate) struct OpenWindows {
     first_with_samples: Option<Index>,
 }
 
-/// The encoded batches of a flush, by the number of their shard.
-pub(crate) type Payloads = BTreeMap<u16, Vec<Vec<u8>>>;
-
-/// The windows of a flush, and the first journal record that is needed to derive it again.
-#[derive(Debug, Default)]
-pub(crate) struct FlushedWindows {
-    pub(crate) deltas: WindowDeltas,
-    pub(crate) first_needed: Option<Index>,
-}
-
 impl OpenWindows {
     pub(crate) fn is_empty(&self) -> bool {
         self.deltas.is_empty() && self.samples.is_empty()
@@ -84,28 +74,27 @@ impl OpenWindows {
         series
     }
 
-    /// Encodes the batches of a flush, by shard. See [`WindowDeltas::batches`]. `series` are those
-    /// of [`Self::series`], of which the known ones are marked.
-    pub(crate) fn batches(
+    /// The number of batches that a flush needs, by shard. `series` are those of [`Self::series`],
+    /// of which the known ones are marked.
+    pub(crate) fn batch_counts(
         &self,
         scope: FlushScope,
         watermark_ms: i64,
         series: &[SampleRow<'_>],
         shards: u16,
-        max_batches: impl Fn(u16) -> usize,
         groups: &GroupTable,
-    ) -> Payloads {
-        let passes = |end| takes(scope, watermark_ms, end);
-        self.deltas.batches(passes, series, shards, max_batches, groups)
+    ) -> BTreeMap<u16, u32> {
+        self.deltas.batch_counts(|end| takes(scope, watermark_ms, end), series, shards, groups)
     }
 
-    pub(crate) fn take(&mut self, scope: FlushScope, watermark_ms: i64) -> FlushedWindows {
-        let deltas = self.deltas.take(|end| takes(scope, watermark_ms, end));
-        self.samples.clear();
-        let windows = self.first.extract_if(.., |end, _| takes(scope, watermark_ms, *end));
-        let first_needed =
-            windows.map(|(_, first)| first).chain(self.first_with_samples.take()).min();
-        FlushedWindows { deltas, first_needed }
+    /// Removes and returns what a flush contains.
+    pub(crate) fn take(&mut self, scope: FlushScope, watermark_ms: i64) -> OpenWindows {
+        OpenWindows {
+            deltas: self.deltas.take(|end| takes(scope, watermark_ms, end)),
+            samples: std::mem::take(&mut self.samples),
+            first: self.first.extract_if(.., |end, _| takes(scope, watermark_ms, *end)).collect(),
+            first_with_samples: self.first_with_samples.take(),
+        }
     }
 }
 
@@ -153,13 +142,13 @@ mod tests {
         merge(&mut open, 5, &[10_000, 20_000]);
         merge(&mut open, 6, &[20_000, 30_000, 600_000]);
         let taken = open.take(ENDED, 20_000);
-        assert_eq!(taken.first_needed, Some(Index(5)));
+        assert_eq!(taken.first_needed(), Some(Index(5)));
         let ends: Vec<_> = taken.deltas.window_ends().map(|end| end.0).collect();
         assert_eq!(ends, [10_000, 20_000, 600_000]);
         assert_eq!(open.first_needed(), Some(Index(6)));
         assert!(!open.would_take(ENDED, 20_000));
-        assert_eq!(open.take(ENDED, 20_000).first_needed, None);
-        assert_eq!(open.take(FlushScope::All, i64::MIN).first_needed, Some(Index(6)));
+        assert_eq!(open.take(ENDED, 20_000).first_needed(), None);
+        assert_eq!(open.take(FlushScope::All, i64::MIN).first_needed(), Some(Index(6)));
         assert!(open.is_empty() && open.first_needed().is_none());
     }
 
@@ -199,8 +188,8 @@ mod tests {
         with_sample.add(&mut vec![("__name__", "up")], &[(1, 1.0.into())]);
         open.merge_samples(Index(3), with_sample.finish());
         assert_eq!(open.first_needed(), Some(Index(3)));
-        assert_eq!(open.batches(ENDED, 0, &open.series(), 4, |_| 1, &GroupTable::new(1)).len(), 1);
-        open.take(ENDED, 0);
+        assert_eq!(open.batch_counts(ENDED, 0, &open.series(), 4, &GroupTable::new(1)).len(), 1);
+        assert_eq!(open.take(ENDED, 0).series().len(), 1);
         assert!(open.is_empty());
     }
 }

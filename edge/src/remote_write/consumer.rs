@@ -41,7 +41,8 @@ impl WriteConsumer for RemoteWrite {
         Box::pin(async move {
             let sender = self.edge.tenants.get(&request.tenant);
             let mut charge = RateCharge::new(sender.account.clone());
-            let decoded = self.decode(&sender, request, &mut charge).await;
+            let decode = self.decode(&sender, request, &mut charge);
+            let decoded = sender.account.cpu.measure_polls(decode).await;
             if matches!(decoded, Err(IngestError::TooLarge(_))) {
                 charge.raise_work_to(Limit::WRITE_DECODED_BYTES.allowed);
             }

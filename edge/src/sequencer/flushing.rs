@@ -1,5 +1,8 @@
 //! Flushes windows: their batches go to the outbox, from which the shard senders take them. Closes
 //! the producers of earlier processes.
+//!
+//! Requests wait only for the record of a flush. Its batches are encoded and stored while further
+//! requests are committed, so that one tenant's large flush delays no other (decision 0126).
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -14,7 +17,7 @@ use tributary_wal::injected_bugs::{self, InjectedBug};
 use super::Sequencer;
 use crate::delivery::shard_sender::Watermark;
 use crate::error::EdgeError;
-use crate::journal::journal_state::FlushedBatches;
+use crate::journal::flush::FlushedBatches;
 use crate::journal::record::{FlushScope, Record};
 
 /// Windows that end more than this many widths after the watermark are flushed at once, not when
@@ -69,6 +72,8 @@ impl Sequencer {
                 self.has_more_parts = scope == FlushScope::FirstPart;
             }
             Err(error) => {
+                // Samples may have arrived during the flush.
+                let is_urgent = is_urgent || self.early_flush_due.is_some();
                 self.early_flush_due =
                     is_urgent.then(|| tokio::time::Instant::now() + super::SAMPLES_DELAY);
                 if !self.reserve.is_disk_full() {
@@ -121,11 +126,13 @@ impl Sequencer {
         };
         let prepare =
             || self.journal_state.prepare_flush(producer, scope, watermark_ms, shards, is_known);
-        let Some(flush) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };
-        let appended = self.append_record(&Record::Flush(flush.record.clone())).await;
+        let Some(record) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };
+        let appended = self.append_record(&Record::Flush(record.clone())).await;
         let at = appended.inspect_err(|_| self.known_series.forget_all())?;
         self.metrics.flushes.add(1);
-        let flushed = off_runtime_if_large(bytes, || self.journal_state.flush(at, flush));
+        let flush = off_runtime_if_large(bytes, || self.journal_state.flush(at, record));
+        let encode = async { off_runtime_if_large(flush.bytes(), || flush.encode()) };
+        let flushed = self.commit_during("the encoding of a flush", encode).await;
         if let Some(flushed_bytes) = &mut self.flushed_bytes {
             *flushed_bytes += flushed.iter().map(|batch| batch.payload.len()).sum::<usize>();
         }
@@ -141,9 +148,13 @@ impl Sequencer {
 
     /// Moves the batches of flushes from the journal to the outbox.
     pub(super) async fn store_batches(&mut self) -> Result<(), EdgeError> {
-        while let Some(mut flush) = self.unstored.first_entry() {
-            let at = *flush.key();
-            let stored = self.outbox.append(flush.get_mut(), &self.metrics).await;
+        while let Some((&at, messages)) = self.unstored.iter_mut().next() {
+            let mut messages = std::mem::take(messages);
+            let outbox = self.outbox.clone();
+            let metrics = self.metrics.clone();
+            let append = async move { (outbox.append(&mut messages, &metrics).await, messages) };
+            let (stored, left) = self.commit_during("the write of a flush", append).await;
+            self.unstored.insert(at, left);
             self.wake_senders();
             stored?;
             self.checkpoint(Some(at)).await?;

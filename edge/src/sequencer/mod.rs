@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, Sleep};
+use tracing::Instrument;
+use tributary_access::Access;
 use tributary_otlp::ClaimedCalls;
 use tributary_otlp::GroupTable;
 use tributary_proto::ProducerId;
-use tributary_runtime::{Clock, Shutdown, off_runtime_if_large};
+use tributary_runtime::{Clock, Shutdown, Task, off_runtime_if_large};
 #[cfg(feature = "injected-bugs")]
 use tributary_wal::injected_bugs::{self, InjectedBug};
 use tributary_wal::{Index, LogError, SegmentLog};
@@ -38,7 +40,8 @@ use crate::delivery::shard_sender::Latest;
 use crate::disk_reserve::DiskReserve;
 use crate::exemplars::{KeepTraces, OpenExemplars};
 use crate::input::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};
-use crate::journal::journal_state::{FlushedBatches, JournalState};
+use crate::journal::flush::FlushedBatches;
+use crate::journal::journal_state::JournalState;
 use crate::journal::journal_trimmer::JournalTrimmer;
 use crate::journal::record::Record;
 use crate::journal::segment_definitions::{PendingDefinitions, SegmentDefinitions};
@@ -73,6 +76,7 @@ pub(crate) struct Sequencer {
     log: SegmentLog,
     journal_state: JournalState,
     groups: Arc<GroupTable>,
+    access: Arc<Access>,
     group_limit: usize,
     group_limit_bytes: usize,
     /// Whether it is for lack of memory if a group overflows now. A tenant among others can fill
@@ -179,6 +183,7 @@ impl Sequencer {
             log,
             journal_state,
             groups,
+            access: options.access.clone(),
             group_limit: options.groups,
             group_limit_bytes: options.group_bytes,
             is_group_memory_full: false,
@@ -247,10 +252,12 @@ impl Sequencer {
                 Ok(senders) = &mut connected, if self.senders.is_empty() => {
                     self.senders = senders;
                     self.start().await;
+                    self.bring_forward(flush_due.as_mut());
                 }
                 () = &mut flush_due => {
                     self.tick().await;
                     flush_due.as_mut().reset(Instant::now() + self.until_next_flush());
+                    self.bring_forward(flush_due.as_mut());
                 }
                 Some(request) = self.inputs.totals_requests.recv() => {
                     self.journal_state.keep_totals();
@@ -270,6 +277,28 @@ impl Sequencer {
                     self.wait_for_more(&mut waiting).await;
                     self.commit(&mut waiting).await;
                     self.bring_forward(flush_due.as_mut());
+                }
+            }
+        }
+    }
+
+    /// Runs `work` on a task of its own, and commits the requests that arrive meanwhile.
+    async fn commit_during<T: Send + 'static>(
+        &mut self,
+        name: &'static str,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let mut task = Task::spawn(name, work.in_current_span());
+        let mut waiting = Vec::new();
+        loop {
+            tokio::select! {
+                biased;
+                ended = &mut task => return ended.unwrap_or_else(|failure| failure.escalate()),
+                1.. = self.inputs.commands.recv_many(&mut waiting, BATCH_REQUESTS),
+                    if self.current.is_some() =>
+                {
+                    self.wait_for_more(&mut waiting).await;
+                    self.commit(&mut waiting).await;
                 }
             }
         }
@@ -497,6 +526,9 @@ impl Sequencer {
         self.metrics.totals_bytes.set(self.journal_state.totals_bytes() as u64);
         self.metrics.groups.set(self.groups.len() as u64);
         self.metrics.groups_bytes.set(self.groups.bytes() as u64);
+        for (tenant, bytes) in self.groups.bytes_by_tenant() {
+            self.access.account(&tenant).groups_bytes.set(bytes as u64);
+        }
         self.metrics.known_series_bytes.set(self.known_series.bytes() as u64);
         self.metrics.dedup_bytes.set(self.dedup.bytes() as u64);
         let evicted = &self.metrics.dedup_evicted;

@@ -37,7 +37,7 @@ pub use self::generation::Generation;
 pub(crate) use self::generation::PastGeneration;
 pub use self::limits::{GroupLimits, TenantLimits};
 use self::remembered::RememberedGroups;
-use self::table::{GroupEntry, RetiredGroups, SlotState, Table, volatile_family};
+use self::table::{GroupEntry, RetiredGroups, SlotState, Table, TenantUsage, volatile_family};
 pub use self::table::{GroupIndex, GroupNumber, Interned};
 
 /// The ids of retired groups take at most this fraction of the memory for groups.
@@ -106,6 +106,13 @@ impl GroupTable {
     /// The memory that the table uses, in bytes.
     pub fn bytes(&self) -> usize {
         self.table.read().bytes()
+    }
+
+    /// The memory of each tenant's active groups, in bytes.
+    pub fn bytes_by_tenant(&self) -> Vec<(Tenant, usize)> {
+        let table = self.table.read();
+        let bytes = |of: &TenantUsage| of.groups * size_of::<GroupEntry>() + of.encoded_bytes;
+        table.tenants.iter().cloned().zip(table.usage.iter().map(bytes)).collect()
     }
 
     /// The number of active groups.

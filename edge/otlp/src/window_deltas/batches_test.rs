@@ -25,13 +25,20 @@ fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>
     let request = request.finish();
     let samples = Vec::from_iter(request.rows());
     let groups = GroupTable::new(1);
-    let mut by_shard =
-        WindowDeltas::default().batches(|_| true, &samples, 1, |_| max_batches, &groups);
+    let mut by_shard = WindowDeltas::default().batches(&samples, 1, |_| max_batches, &groups);
     let batches = by_shard.remove(&0).unwrap();
+    let counts = WindowDeltas::default().batch_counts(|_| true, &samples, 1, &groups);
+    assert!(counts[&0] as usize >= batches.len());
     let mut sum = DeltaSet::default();
     batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(batch).unwrap()));
     assert!(sum == expected);
     batches
+}
+
+#[test]
+fn labels_that_each_batch_repeats_are_part_of_the_expected_number_of_batches() {
+    let times = Vec::from_iter(1..=400_000);
+    assert!(batches(400 << 10, &times, usize::MAX).len() > 30);
 }
 
 #[test]
@@ -80,6 +87,6 @@ proptest! {
             prop_assert_eq!(&only.batches(3), &expected);
         }
         let rows = Vec::from_iter(all.iter().flat_map(RequestSamples::rows));
-        prop_assert_eq!(WindowDeltas::default().batches(|_| true, &rows, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
+        prop_assert_eq!(WindowDeltas::default().batches(&rows, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
     }
 }

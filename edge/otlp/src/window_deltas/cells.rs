@@ -26,6 +26,9 @@ struct Row {
     buckets: Buckets,
 }
 
+/// The memory of a row with few buckets, in bytes.
+pub(super) const ROW_BYTES: usize = size_of::<Row>();
+
 /// Adds up rows of one layout. Its memory is reused from one sum to the next.
 #[derive(Debug, Default)]
 pub(super) struct RowSum {
@@ -49,6 +52,11 @@ impl Cells {
 
     pub(super) fn slots(&self) -> impl Iterator<Item = GroupIndex> {
         self.rows.iter().map(|row| row.slot)
+    }
+
+    /// The group and the memory of each row, in bytes.
+    pub(super) fn row_sizes(&self) -> impl Iterator<Item = (GroupIndex, usize)> {
+        self.rows.iter().map(|row| (row.slot, ROW_BYTES + row.buckets.heap_bytes()))
     }
 
     /// Adds a request's cell with the buckets of its spans.

@@ -17,7 +17,7 @@ use crate::group_table::{Definition, GroupIndex, GroupTable};
 
 /// The number of groups that are read before the lock on the group table is released and taken
 /// again. The table may have a million groups, and requests with new groups wait for it.
-const GROUPS_PER_LOCK: usize = 1024;
+pub(super) const GROUPS_PER_LOCK: usize = 1024;
 
 pub(super) type Window<'a> = (&'a (WindowEnd, LayoutId), &'a Cells);
 

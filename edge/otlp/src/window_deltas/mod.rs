@@ -11,6 +11,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+mod batch_counts;
 #[cfg(test)]
 mod batches_test;
 mod buckets;
@@ -125,19 +126,18 @@ impl WindowDeltas {
         self.by_window.values().flat_map(Cells::slots)
     }
 
-    /// Encodes `samples`, the windows for which `passes` returns true and their aggregates as
+    /// Encodes `samples`, the windows and their aggregates as
     /// batches of about [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard.
     /// Shards without data are absent. `max_batches` limits the batches of a shard, of which the
     /// last one may then be larger. The samples must be in the order of their arrival.
     pub fn batches(
         &self,
-        passes: impl Fn(WindowEnd) -> bool,
         samples: &[SampleRow<'_>],
         shards: u16,
         max_batches: impl Fn(u16) -> usize,
         table: &GroupTable,
     ) -> BTreeMap<u16, Vec<Vec<u8>>> {
-        let windows = Vec::from_iter(self.by_window.iter().filter(|((end, _), _)| passes(*end)));
+        let windows = Vec::from_iter(&self.by_window);
         let flushed = FlushedGroups::new(&windows, shards, table);
         let groups = flushed.groups.chunk_by(|a, b| a.shard == b.shard);
         let mut groups = BTreeMap::from_iter(groups.map(|groups| (groups[0].shard, groups)));
@@ -313,7 +313,9 @@ mod tests {
             let up = Labels::from_pairs([("__name__", "up")]);
             expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);
             let samples = samples.finish();
-            let batches = window_deltas.batches(|_| true, &Vec::from_iter(samples.rows()), shards, |_| 1, &groups);
+            let batches = window_deltas.batches(&Vec::from_iter(samples.rows()), shards, |_| 1, &groups);
+            let counts = window_deltas.batch_counts(|_| true, &Vec::from_iter(samples.rows()), shards, &groups);
+            prop_assert_eq!(counts, BTreeMap::from_iter(batches.keys().map(|shard| (*shard, 1))));
             let batches: BTreeMap<_, _> = batches.into_iter().map(|(shard, only)| (shard, only.concat())).collect();
             let by_shard: BTreeMap<u16, Vec<u8>> =
                 expected.with_aggregates().by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();
@@ -362,7 +364,7 @@ mod tests {
             assert_eq!(groups.retire(|_| false), 1);
         }
         assert_eq!(BTreeSet::from_iter(window_deltas.slots()).len(), 2);
-        let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &groups);
+        let batches = window_deltas.batches(&[], 1, |_| 1, &groups);
         assert_eq!(batches[&0], [expected.with_aggregates().encode()]);
     }
 

@@ -8,8 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tributary_edge::Options;
-use tributary_receivers::{IngestError, MemoryLimits};
+use tributary_edge::{Options, TraceRequest};
+use tributary_model::{Signal, Tenant};
+use tributary_receivers::{Consumer, IngestError, MemoryLimits};
 use tributary_runtime::Clock;
 
 use crate::kit::requests::request;
@@ -45,6 +46,30 @@ async fn memory_of_others_rejects_requests_and_never_changes_what_is_counted() {
     used.store(101, Relaxed);
     let rejected = world.send("fourth").await.expect_err("there is no capacity");
     assert!(matches!(rejected, IngestError::Memory { .. }), "{rejected}");
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn near_the_limit_only_the_tenant_with_much_unflushed_data_is_rejected() {
+    const SOFT_BYTES: usize = 64 << 20;
+    let used = Arc::new(AtomicUsize::new(0));
+    let read = used.clone();
+    let used_bytes = Arc::new(move || read.load(Relaxed));
+    let memory_limits = MemoryLimits { soft_bytes: SOFT_BYTES, hard_bytes: 96 << 20, used_bytes };
+    let world = World::start(Options { memory_limits, ..Options::default() }).await;
+    let [noisy, quiet] = ["noisy", "quiet"].map(|name| Tenant::new(name).unwrap());
+    for (tenant, spans) in [(&noisy, 5000), (&quiet, 5)] {
+        let spans = request(world.clock.now_ns(), (0..spans).map(|name| format!("{name}")), &[]);
+        world.edge.ingest(TraceRequest { tenant: tenant.clone(), ..spans }).await.expect("fits");
+    }
+    let admit = |tenant| world.edge.admit(Signal::Traces, tenant).map_err(|why| why.to_string());
+    assert_eq!(admit(&noisy), Ok(()));
+    used.store(SOFT_BYTES - (4 << 10), Relaxed);
+    let rejected = admit(&noisy).expect_err("it has more than is left");
+    assert!(rejected.contains("its share of the edge's memory"), "{rejected}");
+    assert_eq!(admit(&quiet), Ok(()));
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(admit(&noisy), Ok(()));
     world.end().await;
 }
 

@@ -1,4 +1,5 @@
-//! An edge whose disk is slower than its clients: windows are flushed on time all the same.
+//! An edge whose disk is slower than its clients: windows are flushed on time all the same, and
+//! requests do not wait for a flush.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +15,7 @@ use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
 
 use crate::kit::requests::numbered_request;
-use crate::kit::world::World;
+use crate::kit::world::{FLUSHED, World};
 
 const SYNC: Duration = Duration::from_millis(50);
 const WINDOW_MS: i64 = 10_000;
@@ -22,15 +23,15 @@ const WINDOW_MS: i64 = 10_000;
 /// flushes.
 const BOUND_MS: i64 = 1_000;
 
-/// A disk in memory on which every sync takes its time.
-struct SlowDisk(MemoryDisk);
+/// A disk in memory, and the time that a sync takes on it for each path.
+struct SlowDisk(MemoryDisk, fn(&str) -> Duration);
 
-struct SlowFile(Arc<dyn File>);
+struct SlowFile(Arc<dyn File>, Duration);
 
 #[async_trait]
 impl Files for SlowDisk {
     async fn open(&self, path: &str) -> tributary_disk::Result<Arc<dyn File>> {
-        Ok(Arc::new(SlowFile(self.0.open(path).await?)))
+        Ok(Arc::new(SlowFile(self.0.open(path).await?, self.1(path))))
     }
 
     async fn read(&self, path: &str) -> tributary_disk::Result<Option<Bytes>> {
@@ -85,7 +86,7 @@ impl File for SlowFile {
     }
 
     async fn sync(&self) -> tributary_disk::Result<()> {
-        sleep(SYNC).await;
+        sleep(self.1).await;
         self.0.sync().await
     }
 
@@ -94,7 +95,7 @@ impl File for SlowFile {
     }
 
     async fn append_sync(&self, bytes: Bytes) -> tributary_disk::Result<()> {
-        sleep(SYNC).await;
+        sleep(self.1).await;
         self.0.append_sync(bytes).await
     }
 
@@ -129,7 +130,7 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
     let began = Instant::now();
     let options = Options { segment_bytes: 64 << 10, ..Options::default() };
     let grace_ms = options.grace.as_millis() as i64;
-    let files = Arc::new(SlowDisk(MemoryDisk::new()));
+    let files = Arc::new(SlowDisk(MemoryDisk::new(), |_| SYNC));
     let world = World::start_on(files, options, Duration::ZERO).await;
     let acked = Arc::new(AtomicU64::new(0));
     let sent = Arc::new(AtomicU64::new(0));
@@ -163,5 +164,24 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
     for client in clients {
         client.abort();
     }
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_do_not_wait_while_a_flush_is_stored() {
+    let sync = |path: &str| if path.contains("outbox") { 60 * SYNC } else { SYNC };
+    let files = Arc::new(SlowDisk(MemoryDisk::new(), sync));
+    let world = World::start_on(files, Options::default(), Duration::ZERO).await;
+    let mut sent = 0;
+    while world.metrics().flushes.get() < 4 {
+        let began = Instant::now();
+        // Some of these spans belong to the windows of the flush that is being stored.
+        let end_ns = world.clock.now_ns() - sent % 2 * 9_000_000_000;
+        world.edge.ingest(numbered_request(end_ns, "", sent)).await.expect("it is acked");
+        assert!(began.elapsed() < 10 * SYNC, "request {sent} took {:?}", began.elapsed());
+        sent += 1;
+    }
+    sleep(2 * FLUSHED).await;
+    assert_eq!(world.counted().await, sent);
     world.end().await;
 }

@@ -82,7 +82,7 @@ impl TestWalker {
         let walked = self.walker.walk_request(request, claimed)?;
         let mut window_deltas = WindowDeltas::default();
         window_deltas.merge(&self.config.layout, &walked.partial);
-        let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &self.groups);
+        let batches = window_deltas.batches(&[], 1, |_| 1, &self.groups);
         let content = batches.get(&0).map(|batch| DeltaSet::decode(&batch[0]).expect("canonical"));
         let Walked { accepted, late, future, invalid, shortened, clamped, overflowed, .. } = walked;
         let with_aggregates = content.unwrap_or_default();

@@ -1,0 +1,117 @@
+//! The number of batches that a flush needs for each shard, found without encoding them.
+//!
+//! It is an upper bound: the size of a delta in memory exceeds that of its encoding. A flush fills
+//! up its number with empty batches. Most shards get less than one batch of data, and no empty one.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use tributary_model::{
+    BATCH_TARGET_BYTES, GroupId, LayoutId, REFERENCE_BYTES, SampleRow, WindowEnd, day_of,
+    points_bytes,
+};
+
+use super::WindowDeltas;
+use super::cells::{Cells, ROW_BYTES};
+use super::flushed_groups::GROUPS_PER_LOCK;
+use crate::group_table::GroupTable;
+
+/// What a shard gets, as [`BATCH_TARGET_BYTES`] counts it.
+#[derive(Clone, Copy, Default)]
+struct ShardSize {
+    bytes: usize,
+    /// The size of the largest group or label set. A batch may begin by repeating one.
+    largest_definition: usize,
+}
+
+struct ShardSizes {
+    by_shard: Vec<ShardSize>,
+    /// For each group index, the layout and the day for which its definition was counted last.
+    defined: Vec<Option<(LayoutId, i64)>>,
+}
+
+impl WindowDeltas {
+    /// For the windows that `passes` accepts: at least as many batches as [`Self::batches`] makes
+    /// without a limit, for the same shards.
+    pub fn batch_counts(
+        &self,
+        passes: impl Fn(WindowEnd) -> bool,
+        samples: &[SampleRow<'_>],
+        shards: u16,
+        table: &GroupTable,
+    ) -> BTreeMap<u16, u32> {
+        let by_shard = vec![ShardSize::default(); shards.into()];
+        let mut sizes = ShardSizes { by_shard, defined: Vec::new() };
+        for ((end, layout), cells) in self.by_window.iter().filter(|((end, _), _)| passes(*end)) {
+            let buckets = self.layouts[layout].buckets();
+            sizes.add_window((*layout, day_of(end.0)), cells, buckets, table);
+        }
+        sizes.add_samples(samples);
+        let with_data = (0..).zip(sizes.by_shard).filter(|(_, size)| size.bytes > 0);
+        with_data.map(|(shard, size)| (shard, size.batches())).collect()
+    }
+}
+
+impl ShardSizes {
+    fn add_window(
+        &mut self,
+        layout_and_day: (LayoutId, i64),
+        cells: &Cells,
+        buckets: usize,
+        table: &GroupTable,
+    ) {
+        let shards = self.by_shard.len() as u16;
+        // The size of each aggregate's members, and that of its definition if it is counted here.
+        let mut aggregates = HashMap::<GroupId, (usize, usize)>::new();
+        let mut rows = cells.row_sizes().peekable();
+        while rows.peek().is_some() {
+            let definitions = table.read();
+            for (slot, bytes) in rows.by_ref().take(GROUPS_PER_LOCK) {
+                let group = definitions.get(slot);
+                let at = slot.0 as usize;
+                if self.defined.len() <= at {
+                    self.defined.resize(at + 1, None);
+                }
+                let is_new = self.defined[at].replace(layout_and_day) != Some(layout_and_day);
+                let definition = if is_new { group.encoded.len() } else { 0 };
+                self.add(group.id.shard(shards), bytes, definition);
+                if let Some(aggregate) = group.aggregate {
+                    let (members, largest) = aggregates.entry(aggregate).or_default();
+                    *members += bytes;
+                    *largest = definition.max(*largest);
+                }
+            }
+        }
+        let largest_row = ROW_BYTES + buckets * size_of::<u64>();
+        for (id, (members, definition)) in aggregates {
+            self.add(id.shard(shards), members.min(largest_row), definition);
+        }
+    }
+
+    fn add_samples(&mut self, samples: &[SampleRow<'_>]) {
+        let shards = self.by_shard.len() as u16;
+        let unknown = samples.iter().filter(|row| !row.is_known);
+        let with_labels = HashSet::<_>::from_iter(unknown.map(|row| row.id));
+        for row in samples {
+            let shard = row.id.shard(shards);
+            self.add(shard, points_bytes(row.points), REFERENCE_BYTES);
+            if with_labels.contains(&row.id) {
+                for _ in row.points.chunk_by(|a, b| day_of(a.0) == day_of(b.0)) {
+                    self.add(shard, 0, row.labels.len());
+                }
+            }
+        }
+    }
+
+    fn add(&mut self, shard: u16, item_bytes: usize, definition_bytes: usize) {
+        let size = &mut self.by_shard[usize::from(shard)];
+        size.bytes += item_bytes + definition_bytes;
+        size.largest_definition = size.largest_definition.max(definition_bytes);
+    }
+}
+
+impl ShardSize {
+    fn batches(self) -> u32 {
+        let repeated = self.largest_definition.min(BATCH_TARGET_BYTES * 7 / 8);
+        self.bytes.div_ceil(BATCH_TARGET_BYTES - repeated) as u32
+    }
+}

@@ -1,0 +1,85 @@
+//! A flush whose record is in the journal, and the batches that follow from it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tracing::warn;
+use tributary_model::DeltaSet;
+use tributary_otlp::GroupTable;
+use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
+use tributary_wal::Index;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::journal::record::FlushRecord;
+use crate::journal::windows::OpenWindows;
+
+/// The batches of one flush. Shards without a batch only receive the flush's watermark.
+pub(crate) type FlushedBatches = Vec<DeltaBatch>;
+
+/// It owns its windows, so it can be encoded while later requests are counted. No group may be
+/// retired until then.
+pub(crate) struct Flush {
+    /// The index of its record.
+    pub(super) at: Index,
+    pub(super) record: FlushRecord,
+    pub(super) windows: OpenWindows,
+    pub(super) groups: Arc<GroupTable>,
+}
+
+impl Flush {
+    /// The memory of its windows and samples.
+    pub(crate) fn bytes(&self) -> usize {
+        self.windows.bytes()
+    }
+
+    /// Returns as many batches as its record states.
+    pub(crate) fn encode(self) -> FlushedBatches {
+        let Flush { at, record, windows, groups } = self;
+        let FlushRecord { producer, watermark_ms, last_seqs, known_series, batches, .. } = record;
+        let mut series = windows.series();
+        // If damaged requests are missing, the bits belong to other series. All keep their labels.
+        let has_grown = !known_series.is_empty() && known_series.len() != series.len();
+        // The labels would push content into later batches, which a shard that has the first batch
+        // would count again.
+        let max_batches = |shard| match batches.get(&ShardId(shard)) {
+            Some(count) if !has_grown => *count as usize,
+            _ => 1,
+        };
+        if !has_grown {
+            for (row, is_known) in series.iter_mut().zip(known_series) {
+                row.is_known = is_known;
+            }
+        }
+        let shards = last_seqs.len() as u16;
+        let mut payloads = windows.deltas().batches(&series, shards, max_batches, &groups);
+        let mut flushed = Vec::new();
+        for (shard, count) in batches {
+            let last_seq = last_seqs[usize::from(shard.0)];
+            let mut of_shard = payloads.remove(&shard.0).unwrap_or_default();
+            // The count is an upper bound. Empty batches keep the numbers without a gap.
+            of_shard.resize_with(count as usize, || DeltaSet::default().encode());
+            for (number, payload) in (1..=count).zip(of_shard) {
+                let seq = Seq(last_seq.0 + u64::from(number));
+                // The windows are complete once the last batch is there.
+                let watermark_ms = if number == count { watermark_ms } else { i64::MIN };
+                flushed.push(batch(producer, shard, seq, watermark_ms, payload));
+            }
+        }
+        if !payloads.is_empty() {
+            let shards = payloads.len();
+            warn!(%at, shards, "after journal damage, a flush has data for shards that had no batch in it; the data is dropped");
+        }
+        flushed
+    }
+}
+
+pub(crate) fn batch(
+    producer: ProducerId,
+    shard: ShardId,
+    seq: Seq,
+    watermark_ms: i64,
+    payload: Vec<u8>,
+) -> DeltaBatch {
+    let digest = Digest(xxh3_128(&payload));
+    DeltaBatch { producer, shard, seq, digest, watermark_ms, payload: Bytes::from(payload) }
+}
