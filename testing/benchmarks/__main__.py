@@ -25,6 +25,7 @@ NAMES = (
     "backup",
     "recovery",
     "many-edges",
+    "many-tenants",
     "catch-up",
     "catch-up-peers",
     "local-copy",

@@ -2,6 +2,9 @@
 
 The quiet tenants send 10,000 spans/s each and refresh one panel. The noisy one sends 200,000 spans/s in a million
 groups against limits of 20,000 spans/s and 50,000 groups, and refreshes 50 heavy panels. The attacker has no limits.
+
+All load but the quiet tenants' panels runs at the lowest priority, as if it came from other machines. The exit code is
+1 if the noisy tenant makes a quiet one's p99 more than five times as high.
 """
 
 import concurrent.futures
@@ -15,6 +18,7 @@ import time
 
 from testing.benchmarks.common import expected_totals, load, print_head, print_row, stored_totals
 from testing.benchmarks.promql import Query, p99
+from testing.benchmarks.verdicts import Verdicts
 from testing.harness import attacks, write_file
 from testing.harness.cluster import EXPOSED, Cluster
 from testing.harness.ports import API
@@ -28,6 +32,8 @@ TENANTS = {"first": QUIET, "second": QUIET, "noisy": NOISY}
 PHASES = {"warm-up": 2, "quiet": 2, "noisy": 3, "noisy and attacked": 3}  # with the number of active tenants
 ATTACKS_ON_CORE = """dense_series long_labels_on_every_day many_label_names before_1970 growing_label deep_query
 slow_regex large_regexes slow_query many_deletes""".split()
+MAX_SLOWDOWN = 5
+LOWEST_PRIORITY = 19
 FAILURES = OSError, http.client.HTTPException
 
 
@@ -44,34 +50,47 @@ def main(options, directory, running):
         keys[name] = cluster.create_key(name, "--tenant", name, "--scope", "write,read,delete")
     readers = {name: core.with_key(key, cluster.tls()) for name, key in keys.items()}
 
-    def run_tenant(name):
+    processes, p99s = multiprocessing.get_context("fork"), {}
+
+    def run_tenant(name, results):
         (flags, promql, count, pause), over = TENANTS[name], threading.Event()
         access = "--keys", write_file(directory, f"{name}.key", keys[name]), "--ca", cluster.ca_file()
+        # On Linux, a priority applies to one thread, and to the threads and processes that it starts afterwards.
+        os.nice(LOWEST_PRIORITY if name == "noisy" else 0)
         with concurrent.futures.ThreadPoolExecutor(count) as pool:
             panels = [pool.submit(refresh, readers[name], promql, pause, over) for _ in range(count)]
+            os.nice(LOWEST_PRIORITY)
             try:
                 report = load(edge, options.seconds, *flags.split(), *access, fails=None)
             finally:
                 over.set()
-        tallies[name].append(report["tally"])
-        times = sorted(ms for panel in panels for ms in panel.result())
-        queries = f"{sum(map(math.isfinite, times))} of {len(times)}", times[len(times) * 99 // 100]
-        return name, report["acked_spans"], report["failed_requests"], float(report["ack_ms"]["p99"]), *queries
+        results.put((name, report, sorted(ms for panel in panels for ms in panel.result())))
 
     print_head("phase", "tenant", "spans accepted", "requests refused", "p99 of writes, ms", "queries", "their p99, ms")
-    # The attacker has a process of its own, so that it does not delay the threads that measure.
+    # The attacker and each tenant have processes of their own, so that they do not delay the threads that measure.
     targets = readers["attacker"], edge.with_key(keys["attacker"], cluster.tls())
-    attacker = multiprocessing.get_context("fork").Process(target=attack, args=targets, daemon=True)
+    attacker = processes.Process(target=attack, args=targets, daemon=True)
     for phase, count in PHASES.items():
         if "attacked" in phase:
             attacker.start()
-        with concurrent.futures.ThreadPoolExecutor(count) as pool:
-            for row in pool.map(run_tenant, list(TENANTS)[:count]):
-                print_row(phase, *row)
+        results = processes.Queue()
+        for name in list(TENANTS)[:count]:
+            processes.Process(target=run_tenant, args=(name, results), daemon=True).start()
+        for name, report, times in sorted(results.get(timeout=options.seconds + 120) for _ in range(count)):
+            tallies[name].append(report["tally"])
+            p99s[phase, name] = {"writes": float(report["ack_ms"]["p99"]), "queries": times[len(times) * 99 // 100]}
+            writes, queries = p99s[phase, name].values()
+            answered = f"{sum(map(math.isfinite, times))} of {len(times)}"
+            print_row(phase, name, report["acked_spans"], report["failed_requests"], writes, answered, queries)
     attacker.kill()
     for name in TENANTS:
         eventually(lambda name=name: stored_totals(readers[name]) == expected_totals(tallies[name]), every=2)
     print(f"\nAll totals are exact. The core's peak memory was {core.memory_mib('VmHWM'):.0f} MiB.")
+    verdicts = Verdicts()
+    for name in "first", "second":
+        for what, alone in p99s["quiet", name].items():
+            verdicts.add_limit(f"p99 of the {name} tenant's {what}", p99s["noisy", name][what], MAX_SLOWDOWN * alone)
+    return 0 if verdicts.print() else 1
 
 
 def refresh(client, promql, pause, over):
@@ -94,7 +113,7 @@ def attack(core, edge):
                 one(target)
             time.sleep(1)
 
-    os.nice(10)
+    os.nice(LOWEST_PRIORITY)
     with attacks.unread_downloads(core), attacks.idle_connections(core):
         for name in ATTACKS_ON_CORE:
             threading.Thread(target=repeat, args=(getattr(attacks, name), core), daemon=True).start()

@@ -120,7 +120,7 @@ impl TestWalker {
         let walked = self.walker.walk(bytes, &Tenant::default(), NOW_NS)?;
         let mut gathered = WindowDeltas::default();
         gathered.merge(&self.config.layout, &walked.partial);
-        let mut batches = gathered.batches(|_| true, &[], 1, |_| 1, &self.groups);
+        let mut batches = gathered.batches(&[], 1, |_| 1, &self.groups);
         let content =
             batches.remove(&0).map_or_else(|| DeltaSet::default().encode(), |only| only.concat());
         let Walked { accepted, late, future, invalid, shortened, clamped, overflowed, .. } = walked;

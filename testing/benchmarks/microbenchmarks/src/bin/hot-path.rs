@@ -209,7 +209,7 @@ impl HotPath {
 
     /// Compares all counts, sums and buckets with the expected ones.
     fn check(&self, batch: &Batch) {
-        let batches = self.gathered.batches(|_| true, &[], 1, |_| 1, &self.groups);
+        let batches = self.gathered.batches(&[], 1, |_| 1, &self.groups);
         let content = DeltaSet::decode(&batches[&0][0]).expect("canonical").without_aggregates();
         let of_tenant = &content.tenants[&Tenant::default()];
         let of_layout = &of_tenant.layouts[&self.config.layout.id()];

@@ -125,7 +125,7 @@ fn walk(traffic: &Traffic, region: u32, exemplars: &mut ExemplarsByGroup) -> Del
             }
         }
     }
-    let batches = windows.batches(|_| true, &[], SHARDS, |_| usize::MAX, &groups);
+    let batches = windows.batches(&[], SHARDS, |_| usize::MAX, &groups);
     merged(&batches).with_aggregates()
 }
 
