@@ -87,10 +87,11 @@ def test_sums_count_towards_the_limit_of_label_sets_but_instances_and_aggregates
         sender.add(traffic.resource("web", [("k8s.pod.name", "web-1")]), [span], {0: 1}, int(time.time()))
         sender.flush()
         metrics = core.api("status/cardinality", limit=100)["data"]["metrics"]
-        assert sum(row["label_sets"] for row in metrics if "span_metrics" in row["name"]) == 3, metrics
+        assert sum(row["label_sets"] for row in metrics if "span_metrics" in row["name"]) == 4, metrics
         return {one["name"]: one["label_sets"]["total"] for one in exposed.cores[0].ctl("tenant", "list")}["counted"]
 
-    assert eventually(label_sets, every=1) == 2
+    # The span, its model call and its tokens.
+    assert eventually(label_sets, every=1) == 3
 
 
 def test_the_list_shows_which_tenant_uses_the_cpu_and_the_memory(exposed):
