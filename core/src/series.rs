@@ -5,8 +5,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use tributary_metadata::DataLoss;
-use tributary_proto::ShardId;
+use tributary_metadata::{DataLoss, RaftGroupId};
+use tributary_model::Feed;
+use tributary_proto::{EdgeId, ShardId};
 use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::{Cluster, ReplicationError, ShardReader};
 use tributary_runtime::Clock;
@@ -42,7 +43,7 @@ pub(crate) fn local_series(
     let for_names = cluster.clone();
     options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
     let for_feeds = cluster.clone();
-    options.feed = Arc::new(move |edge| for_feeds.metadata().feed(edge));
+    options.feed = Arc::new(move |edge| feed_of(&for_feeds, edge));
     let for_losses = cluster.clone();
     options.losses = Arc::new(move |tenant, from_ms, to_ms| {
         let metadata = for_losses.metadata();
@@ -60,6 +61,17 @@ pub(crate) fn local_series(
         losses.map(warning).collect()
     });
     SpanSeries::new(cluster.store().clone(), options, clock)
+}
+
+/// An edge that the metadata lacks was removed, and feeds nothing. But if this core's replica lags
+/// or is damaged, the edge may only be newer than that, and may feed anything.
+fn feed_of(cluster: &Cluster, edge: EdgeId) -> Arc<Feed> {
+    let metadata = cluster.metadata();
+    if !cluster.is_current(RaftGroupId::METADATA) && !metadata.edges.contains_key(&edge.to_string())
+    {
+        return Feed::unreported("").into();
+    }
+    metadata.feed(edge)
 }
 
 /// Reads shards of this core for others. The core that asks has admitted the query.
