@@ -30,6 +30,16 @@ pub(crate) struct OpenExemplars {
     by_minute: BTreeMap<i64, HashMap<GroupId, OpenExemplar>>,
     /// Number of exemplars in `by_minute`.
     held: usize,
+    /// A direct-mapped cache by the number of a group. Most spans are faster than the exemplar of
+    /// their group, and this tells it without a search.
+    slowest: Vec<Slowest>,
+}
+
+/// The duration of an exemplar that a group is known to have in a minute.
+#[derive(Clone, Copy, Debug, Default)]
+struct Slowest {
+    group_and_minute: (u32, i64),
+    duration_ns: u64,
 }
 
 #[derive(Debug)]
@@ -48,6 +58,8 @@ struct OpenExemplar {
 /// Maximum number of exemplars, one for each group and minute (about 5 MB). Further groups get
 /// none.
 const MAX_EXEMPLARS: usize = 50_000;
+/// The number of entries in [`OpenExemplars::slowest`], which then takes 192 KiB.
+const CACHED_GROUPS: usize = 8192;
 /// A proposal may have this many exemplars whatever the size of the batches, which is enough for a
 /// small site.
 const MIN_PER_PROPOSAL: usize = 500;
@@ -65,15 +77,23 @@ impl OpenExemplars {
         groups: &GroupTable,
     ) -> u64 {
         let mut left_out = 0;
+        self.slowest.resize(CACHED_GROUPS, Slowest::default());
         let definitions = groups.read();
         let of_cells = deltas.cells.iter().zip(exemplars);
         for (cell, exemplar) in of_cells.filter(|(_, exemplar)| exemplar.duration_ns > 0) {
+            let Exemplar { duration_ns, .. } = *exemplar;
+            let group_and_minute = (cell.number.0, exemplar.minute_ms());
+            let slowest = &mut self.slowest[cell.number.0 as usize % CACHED_GROUPS];
+            if slowest.group_and_minute == group_and_minute && duration_ns < slowest.duration_ns {
+                continue;
+            }
             let group = definitions.get(cell.slot);
             let owner = owner_of(&group);
             let of_minute = self.by_minute.entry(exemplar.minute_ms()).or_default();
             if let Some(open) = of_minute.get_mut(&owner) {
                 open.is_proposed &= *exemplar <= open.exemplar;
                 open.exemplar = *exemplar.max(&open.exemplar);
+                *slowest = Slowest { group_and_minute, duration_ns: open.exemplar.duration_ns };
             } else if self.held < MAX_EXEMPLARS {
                 let exemplar = *exemplar;
                 let tenant_at = group.tenant_at;
@@ -162,6 +182,7 @@ impl OpenExemplars {
             }
         }
         self.by_minute.retain(|minute_ms, _| *minute_ms > over_ms);
+        self.slowest.clear();
         self.held = self.by_minute.values().map(HashMap::len).sum();
         by_shard.into_iter().map(|(shard, of_shard)| (shard, encode_exemplars(&of_shard))).collect()
     }
@@ -281,6 +302,19 @@ mod tests {
         };
         assert_eq!(propose(100 * BATCH_BYTES_PER_EXEMPLAR, 10_000), (700, 600, 0));
         assert_eq!(propose(0, 60_000), (200, 500, 200));
+    }
+
+    #[test]
+    fn a_slow_span_hides_faster_ones_only_in_its_own_group_and_open_minute() {
+        let same_entry = CACHED_GROUPS as u32;
+        let mut open = OpenExemplars::default();
+        let groups = groups(same_entry + 1);
+        add(&mut open, &groups, &[(0, 8, 0), (0, 9, 0), (0, 5, 0)]);
+        add(&mut open, &groups, &[(same_entry, 5, 0), (0, 5, 60_000)]);
+        assert_eq!(open.held, 3);
+        open.propose(120_000, 1, &groups);
+        add(&mut open, &groups, &[(0, 5, 0)]);
+        assert_eq!(open.held, 1, "a late span becomes an exemplar again");
     }
 
     #[test]

@@ -72,7 +72,16 @@ struct BucketOfSpan {
     next: u32,
 }
 
+/// The lengths of the tables of a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DeltasSize {
+    cells: usize,
+    buckets: usize,
+}
+
 const END: u32 = u32::MAX;
+/// Few requests have fewer bytes than this for each of their cells and buckets.
+const LEAST_BYTES_PER_ROW: usize = 32;
 /// The bits that are encoded below a cell's number of spans.
 const HAS_BUCKETS: u64 = 1;
 const HAS_WEIGHT: u64 = 2;
@@ -87,13 +96,25 @@ impl Observation {
     }
 }
 
+impl DeltasSize {
+    /// The capacity for the next request, which is likely to be similar unless it is small.
+    pub(crate) fn for_next(self, request_bytes: usize) -> Self {
+        let capacity = |rows: usize| (rows + rows / 8).min(request_bytes / LEAST_BYTES_PER_ROW);
+        DeltasSize { cells: capacity(self.cells), buckets: capacity(self.buckets) }
+    }
+}
+
 impl RequestDeltas {
     pub fn new(layout: LayoutId) -> Self {
+        Self::with_capacity(layout, DeltasSize::default())
+    }
+
+    pub(crate) fn with_capacity(layout: LayoutId, size: DeltasSize) -> Self {
         RequestDeltas {
             layout,
             windows: Vec::new(),
-            cells: Vec::new(),
-            buckets: Vec::new(),
+            cells: Vec::with_capacity(size.cells),
+            buckets: Vec::with_capacity(size.buckets),
             bucket_counts: Vec::new(),
             generation: None,
         }
@@ -101,6 +122,10 @@ impl RequestDeltas {
 
     pub fn is_empty(&self) -> bool {
         self.cells.is_empty()
+    }
+
+    pub(crate) fn size(&self) -> DeltasSize {
+        DeltasSize { cells: self.cells.len(), buckets: self.buckets.len() }
     }
 
     /// The memory in use, in bytes.

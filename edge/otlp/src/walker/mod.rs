@@ -57,7 +57,7 @@ use walk::Walk;
 use crate::config::Config;
 use crate::group_table::GroupTable;
 use crate::pod::FindPod;
-use crate::request_deltas::RequestDeltas;
+use crate::request_deltas::{DeltasSize, RequestDeltas};
 
 /// Reads one request at a time. An edge has several walkers.
 #[derive(Debug)]
@@ -68,6 +68,7 @@ pub struct Walker {
     globs: Option<Globs>,
     cache: WalkerCache,
     layout: LayoutId,
+    last_size: DeltasSize,
 }
 
 /// A request of spans, as it has arrived.
@@ -95,7 +96,7 @@ impl Walker {
             generation: groups.generation().past(),
             request: 0,
         };
-        Walker { globs, config, groups, grouping, cache, layout }
+        Walker { globs, config, groups, grouping, cache, layout, last_size: DeltasSize::default() }
     }
 
     /// Whether the cache is of an earlier generation, so that the next request would clear it.
@@ -133,12 +134,16 @@ impl Walker {
             &self.config,
             &self.grouping,
             &mut self.cache,
-            RequestDeltas::new(self.layout),
+            RequestDeltas::with_capacity(self.layout, self.last_size.for_next(request.bytes.len())),
             request,
             claimed,
         );
         let walked = match walk.request(request.pods) {
-            Ok(()) => Ok(walk.finish(&self.groups, generation)),
+            Ok(()) => {
+                let walked = walk.finish(&self.groups, generation);
+                self.last_size = walked.partial.size();
+                Ok(walked)
+            }
             Err(error) => {
                 self.cache.known.truncate(known_before);
                 Err(walk_error(error))

@@ -14,8 +14,8 @@ const NONE: Exemplar =
     Exemplar { duration_ns: 0, end_ms: 0, ids: SpanIds { trace: [0; 16], span: [0; 8] } };
 
 impl Slowest {
-    pub(super) fn new(is_wanted: bool) -> Self {
-        Slowest { is_wanted, by_cell: Vec::new() }
+    pub(super) fn new(is_wanted: bool, cells: usize) -> Self {
+        Slowest { is_wanted, by_cell: Vec::with_capacity(if is_wanted { cells } else { 0 }) }
     }
 
     pub(super) fn add_cell(&mut self) {
