@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testing import builds
-from testing.ci import commits, rust
+from testing.ci import commits, instructions, rust
 from testing.ci.record import NEVER, Entry, Record
 from testing.ci.run import CHECKOUT, PYTEST, Result, Run, Skipped, command, setup
 from testing.harness import ROOT, processes, write_file
@@ -133,6 +133,7 @@ def rust_steps(options):
         Step("doctests", ("tests",), 1, doctests),
         Step("advisories", (), 0.5, advisories),
         Step("test", ("tests",), 23, lambda: rust.run("--profile=full", TEST_SCALE=str(4 * options.scale))),
+        Step("instructions", ("hot-path",), 1, instructions.are_as_recorded),
         Step("histories", ("tests",), 21, histories),
         # From 16 seeds on, the simulator also checks that they reach the rare paths.
         Step("sim/rare-paths", ("sim",), 5, simulator("--start=1", "--seeds=16")),

@@ -8,13 +8,13 @@ use std::alloc::{GlobalAlloc, Layout as Memory};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use mimalloc::MiMalloc;
 use tributary_bench::recording::Encoder;
 use tributary_model::codec::Writer;
-use tributary_model::{Delta, DeltaSet, Tenant, WindowEnd};
+use tributary_model::{Delta, DeltaSet, Family, LayoutContent, NESTED, Tenant, WindowEnd};
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
 use tributary_traffic::spans::{Batch, Shape, requests};
 use twox_hash::XxHash3_128;
@@ -85,7 +85,7 @@ fn main() -> anyhow::Result<()> {
     );
     println!("|---|---|---|---|---|---|---|---|---|---|---|");
     for encoder in &arguments.encoder {
-        let batch = encoder.batch(arguments.spans, arguments.requests, now_ns()?, STEP_NS)?;
+        let batch = encoder.batch(arguments.spans, arguments.requests, START_NS, STEP_NS)?;
         measure(&arguments, &batch, &format!("{encoder:?}").to_lowercase());
     }
     if !arguments.encoder.is_empty() {
@@ -97,7 +97,7 @@ fn main() -> anyhow::Result<()> {
                 let Arguments { spans, requests: count, .. } = arguments;
                 let shape =
                     Shape { shuffled, distinct_values: shuffled, ..Shape::of(spans, *groups) };
-                let batch = requests(&shape, 7, count, now_ns()?, STEP_NS)?;
+                let batch = requests(&shape, 7, count, START_NS, STEP_NS)?;
                 measure(&arguments, &batch, if shuffled { "shuffled" } else { "in order" });
             }
         }
@@ -107,11 +107,8 @@ fn main() -> anyhow::Result<()> {
 
 /// The time between two requests.
 const STEP_NS: u64 = 5_000_000;
-
-fn now_ns() -> anyhow::Result<u64> {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-    Ok(u64::try_from(now.as_nanos())?)
-}
+/// The time of the first request. It is fixed, so that each run does the same work.
+const START_NS: u64 = 1_798_761_604_000_000_000;
 
 fn measure(arguments: &Arguments, batch: &Batch, attributes: &str) {
     let now_ns = batch.tally.windows().last().map_or(0, |end| end.0 as u64 * 1_000_000);
@@ -210,7 +207,7 @@ impl HotPath {
     /// Compares all counts, sums and buckets with the expected ones.
     fn check(&self, batch: &Batch) {
         let batches = self.gathered.batches(&[], 1, |_| 1, &self.groups);
-        let content = DeltaSet::decode(&batches[&0][0]).expect("canonical").without_aggregates();
+        let content = DeltaSet::decode(&batches[&0][0]).expect("canonical");
         let of_tenant = &content.tenants[&Tenant::default()];
         let of_layout = &of_tenant.layouts[&self.config.layout.id()];
         let layout = &of_layout.layout;
@@ -224,12 +221,19 @@ impl HotPath {
                 ),
             )
         };
+        // The generator's sums do not tell nested spans from others.
+        let mut merged = LayoutContent { layout: layout.clone(), groups: Default::default() };
+        for of in of_layout.groups.values().filter(|of| of.group.family == Family::Spans) {
+            let mut of = of.clone();
+            of.group.dimensions.remove(NESTED);
+            merged.add(of.group.id(&Tenant::default()), of);
+        }
         let mut found =
-            Vec::from_iter(of_layout.groups.values().flat_map(|group| &group.windows).map(counted));
+            Vec::from_iter(merged.groups.values().flat_map(|group| &group.windows).map(counted));
         let mut expected =
             Vec::from_iter(batch.tally.deltas().map(|(_, end, delta)| (end.0, delta.clone())));
         let key = |(end, delta): &(i64, tributary_oracle::Delta)| {
-            (*end, delta.sum_us, delta.buckets.clone())
+            (*end, delta.sum_us, delta.buckets.clone(), delta.grid_sum)
         };
         found.sort_by_key(key);
         expected.sort_by_key(key);
