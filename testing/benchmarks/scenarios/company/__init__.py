@@ -8,6 +8,7 @@ from testing.benchmarks.scenarios.company import (
     ageing,
     detection,
     explosion,
+    fortnight,
     idle,
     ingest,
     midnight,
@@ -38,6 +39,7 @@ PARTS = {
     "ingest": ingest.measure,
     "midnight": midnight.measure,
     "explosion": explosion.measure,
+    "fortnight": fortnight.measure,
 }
 
 

@@ -74,9 +74,9 @@ def send(core):
     return figures | {"bytes written for each byte stored": (written + written_mib(core)) / figures[DISK]}
 
 
-def send_spans(core, start, end):
+def send_spans(core, start, end, in_flight=1):
     core.progress.write_text(str(start))
-    command = core.sender_command(f"--speed={UNLIMITED_SPEED}", f"--until={end}")
+    command = core.sender_command(f"--speed={UNLIMITED_SPEED}", f"--until={end}", f"--in-flight={in_flight}")
     processes.run(command, env=os.environ | core.environment, timeout=None)
 
 

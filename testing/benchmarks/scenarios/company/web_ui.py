@@ -21,9 +21,9 @@ MANY_OPERATIONS = 30
 class Page:
     """A page that is opened now, and shows the last `seconds`. Each subclass loads its content in `load`."""
 
-    def __init__(self, browser, seconds):
+    def __init__(self, browser, seconds, clock=time.time):
         self.get = browser.get
-        self.now = floor_to(time.time(), 10)
+        self.now = floor_to(clock(), 10)
         self.step = next(step for step in STEPS if seconds / step <= MAX_STEPS)
         self.start, self.end = floor_to(self.now - seconds, self.step), floor_to(self.now, self.step)
         self.period = {"start": self.start, "end": self.now}
@@ -69,8 +69,8 @@ class Cluster(Page):
 class Service(Page):
     """The page of a service without an incident, so that its tables have no period before a change."""
 
-    def __init__(self, browser, seconds, service):
-        super().__init__(browser, seconds)
+    def __init__(self, browser, seconds, service, clock=time.time):
+        super().__init__(browser, seconds, clock)
         self.service, self.of_service = service, f'service_name="{service}"'
         self.of_requests = f'{self.of_service}, span_nested=""'
 

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{bail, ensure};
 use clap::{Args, value_parser};
+use futures::future::join_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
 use tributary_test_client::{Body, Channel, Protocol};
@@ -31,6 +32,9 @@ pub struct SendOptions {
     /// The second after the last one to send
     #[arg(long, default_value_t = u32::MAX)]
     until: u32,
+    /// The seconds that are sent at the same time, each on a connection of its own
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
+    in_flight: u32,
 }
 
 /// Sends up to the last second, or until SIGTERM. It finishes the current second unless a receiver
@@ -39,13 +43,16 @@ pub async fn send(traffic: &Traffic, options: &SendOptions) -> anyhow::Result<()
     let regions = traffic.company.regions;
     ensure!(options.to.len() == regions as usize, "give --to once for each of {regions} regions");
     let mut terminate = signal(SignalKind::terminate())?;
-    let channels = Vec::from_iter(options.to.iter().map(|to| Channel::new(Protocol::Http, *to)));
+    let addresses = (0..options.in_flight).flat_map(|_| &options.to);
+    let channels = Vec::from_iter(addresses.map(|to| Channel::new(Protocol::Http, *to)));
     let first: u32 = fs::read_to_string(&options.progress)?.trim().parse()?;
     let new_progress = options.progress.with_extension("new");
     let began = Instant::now();
-    for second in first..options.until {
-        let mut unsent = Vec::from_iter(channels.iter().zip(bodies(traffic, second)));
-        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(u64::from(second) + 1);
+    for second in (first..options.until).step_by(options.in_flight as usize) {
+        let next = second.saturating_add(options.in_flight).min(options.until);
+        let bodies = (second..next).flat_map(|second| bodies(traffic, second));
+        let mut unsent = Vec::from_iter(channels.iter().zip(bodies));
+        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(next.into());
         let is_over_at = Instant::now() + end.duration_since(SystemTime::now()).unwrap_or_default();
         let earliest = began + Duration::from_secs((second - first).into()) / options.speed;
         let mut due = is_over_at.max(earliest);
@@ -58,7 +65,7 @@ pub async fn send(traffic: &Traffic, options: &SendOptions) -> anyhow::Result<()
             unsent = export(unsent).await?;
             due = Instant::now() + RETRY_BACKOFF;
         }
-        fs::write(&new_progress, (second + 1).to_string())?;
+        fs::write(&new_progress, next.to_string())?;
         fs::rename(&new_progress, &options.progress)?;
     }
     Ok(())
@@ -77,8 +84,9 @@ fn bodies(traffic: &Traffic, second: u32) -> Vec<Body> {
 /// Sends each request once, and returns those that have to be sent again.
 async fn export(requests: Vec<(&Channel, Body)>) -> anyhow::Result<Vec<(&Channel, Body)>> {
     let mut unsent = Vec::new();
-    for (channel, body) in requests {
-        match Answer::of(channel.export(&body).await) {
+    let responses = join_all(requests.iter().map(|(channel, body)| channel.export(body))).await;
+    for ((channel, body), response) in requests.into_iter().zip(responses) {
+        match Answer::of(response) {
             Answer::Acked => {}
             // A request that may have been counted is repeated too, since an edge recognises it.
             Answer::Retry { .. } | Answer::Unknown(_) => unsent.push((channel, body)),
