@@ -73,7 +73,11 @@ impl Control {
             rules.clone(),
             backup_problem,
         );
-        let usage = Arc::new(UsageService { cluster: cluster.clone(), reports: reports.clone() });
+        let usage = Arc::new(UsageService {
+            cluster: cluster.clone(),
+            reports: reports.clone(),
+            measured: Default::default(),
+        });
         let cardinality = Arc::new(Cardinality::new(cluster.clone(), series.clone()));
         let learner =
             TemplateLearner::new(cluster.clone(), rules.clone(), series, cardinality.clone());
@@ -137,7 +141,7 @@ impl Control {
 
     /// The metrics about tenants' limits, the other nodes, the relay and the disk.
     pub fn collect(&self) -> Vec<Metric> {
-        self.usage.measure_shards();
+        self.usage.refresh_metrics();
         let mut metrics = Vec::new();
         if self.cluster.leader(RaftGroupId::METADATA) == Some(self.cluster.id()) {
             metrics.extend(self.cardinality.collect());

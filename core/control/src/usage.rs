@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::timeout;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
 use tributary_metadata::id_text;
 use tributary_proto::link::{NodeUsage, Request, Usage, UsageResponse};
 use tributary_proto::node::TenantUse;
@@ -15,10 +16,14 @@ use tributary_store::TenantSizes;
 use crate::status::EdgeReports;
 
 const USAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The age that the sizes in the metrics may have. Measuring them visits each tenant in each shard.
+const MAX_SIZES_AGE: Duration = Duration::from_secs(55);
 
 pub struct UsageService {
     pub(crate) cluster: Cluster,
     pub(crate) reports: Arc<EdgeReports>,
+    /// When the shards were last measured for the metrics.
+    pub(crate) measured: Mutex<Option<Instant>>,
 }
 
 impl UsageService {
@@ -45,8 +50,16 @@ impl UsageService {
         UsageResponse { nodes }
     }
 
+    pub(crate) fn refresh_metrics(&self) {
+        let mut measured = self.measured.lock();
+        if measured.is_none_or(|measured| measured.elapsed() > MAX_SIZES_AGE) {
+            *measured = Some(Instant::now());
+            self.measure_shards();
+        }
+    }
+
     /// Notes in each tenant's account what it has in the shards of this core.
-    pub(crate) fn measure_shards(&self) {
+    fn measure_shards(&self) {
         let sizes = TenantSizes::of(&self.cluster.store().views());
         let access = self.cluster.access();
         sizes.tenants().for_each(|tenant| drop(access.account(tenant)));

@@ -286,6 +286,11 @@ impl SpanSeries {
     }
 
     async fn read(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        // Only another system can have stored series with the name of episodes.
+        if self.ignores_old_series && self.selects_episodes(&selection.matchers) {
+            let series = self.read_episodes(selection).await?;
+            return Ok(SeriesSet { series, ..SeriesSet::default() });
+        }
         if selects_span_metrics(&selection.matchers, &self.options.naming) {
             NeedsLabelSets::Samples.report();
         }

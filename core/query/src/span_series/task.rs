@@ -47,18 +47,27 @@ where
 {
     let tasks = tasks.min(items.len());
     let shared = Arc::new((Mutex::new(items.into_iter()), work));
-    let running = (0..tasks).map(|_| {
+    let take_items = || {
         let shared = Arc::clone(&shared);
-        let task = spawn(options, async move {
+        async move {
             let (items, work) = &*shared;
             let mut results = Vec::new();
             loop {
                 let Some(item) = items.lock().next() else { return Ok::<_, SourceError>(results) };
+                if !results.is_empty() {
+                    // Reading from memory never waits, so let other tasks run here.
+                    tokio::task::yield_now().await;
+                }
                 results.push(work(item).await?);
-                // Reading from memory never waits, so let other tasks run here.
-                tokio::task::yield_now().await;
             }
-        });
+        }
+    };
+    if tasks <= 1 {
+        // Waking another thread costs more than a small read.
+        return options.memory.watch(Box::pin(take_items())).await?;
+    }
+    let running = (0..tasks).map(|_| {
+        let task = spawn(options, take_items());
         async move { task.await? }
     });
     Ok(try_join_all(Vec::from_iter(running)).await?.into_iter().flatten().collect())

@@ -67,9 +67,6 @@ pub(super) struct GroupTask {
     results: Results,
     /// The samples of earlier runs, with the time at which they were stored.
     recent: Vec<(Instant, Arc<Results>)>,
-    /// See [`Position::complete_from_ms`]. Only the position that ends a run gets it, since a
-    /// backfill may withdraw it afterwards.
-    complete_from_ms: Option<i64>,
     inputs_advanced: Arc<Notify>,
     /// When it has last skipped timestamps because it was too slow.
     skipped_ms: Option<i64>,
@@ -108,7 +105,6 @@ impl GroupTask {
             evaluation,
             results: Default::default(),
             recent: Default::default(),
-            complete_from_ms: None,
             inputs_advanced: Arc::default(),
             skipped_ms: None,
             lacks_shards: false,
@@ -121,7 +117,7 @@ impl GroupTask {
         task.follows_downtime = task.evaluation.state.evaluated_ms.is_some()
             && !task.evaluation.state.lacks_data()
             && began_ms - task.due_ms(task.next_ms()) > DOWNTIME_MS;
-        task.publish(false);
+        task.publish(false, |_| None);
         let goes_on =
             task.evaluation.state.evaluated_ms.is_some() && !task.context.rules.cluster.is_alone();
         if goes_on && !task.scheduled.inputs.is_empty() {
@@ -136,7 +132,7 @@ impl GroupTask {
             };
             if !Arc::ptr_eq(&task.scheduled, &scheduled) {
                 task.scheduled = scheduled;
-                task.publish(task.is_current);
+                task.publish(task.is_current, |unchanged| unchanged);
             }
             let arrivals = task.context.arrivals.subscribe();
             if let Ok(request) = requested_corrections.try_recv() {
@@ -228,7 +224,6 @@ impl GroupTask {
         let last_ms = self.evaluation.state.evaluated_ms.unwrap_or(first_ms);
         let span = debug_span!(target: "tributary::rules", "store_samples");
         self.store(first_ms, last_ms).instrument(span).await?;
-        self.complete_from_ms = Some(first_ms).filter(|_| !has_failed);
         let state = &mut self.evaluation.state;
         if self.scheduled.file == SLO_FILE
             && state.rules.values().any(|rule| !rule.alerts.is_empty())
@@ -249,7 +244,7 @@ impl GroupTask {
         let is_current = is_too_slow
             || self.context.now_ms() - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
             || (has_caught_up && self.follows_current_inputs());
-        self.publish(is_current);
+        self.publish(is_current, |_| Some(first_ms).filter(|_| !has_failed));
         self.notify();
         Ok(())
     }
@@ -309,7 +304,7 @@ impl GroupTask {
         if state.evaluated_ms > Some(now_ms.saturating_add_unsigned(MAX_CLOCK_OFFSET_MS)) {
             state.rewind(now_ms);
             self.began_ms = now_ms;
-            self.publish(false);
+            self.publish(false, |_| None);
         }
     }
 
@@ -529,8 +524,13 @@ impl GroupTask {
         }
     }
 
-    /// Tells the metrics and the rule groups that wait for this one how far it is.
-    fn publish(&mut self, is_current: bool) {
+    /// Tells the metrics and the rule groups that wait for this one how far it is. `complete_from_ms`
+    /// updates [`Position::complete_from_ms`], which a backfill may have withdrawn.
+    fn publish(
+        &mut self,
+        is_current: bool,
+        complete_from_ms: impl FnOnce(Option<i64>) -> Option<i64>,
+    ) {
         self.is_current = is_current;
         let scheduled = self.scheduled.clone();
         let state = &self.evaluation.state;
@@ -545,17 +545,19 @@ impl GroupTask {
         };
         self.context.metrics.groups.lock().insert(key.clone(), metrics);
         let recent = self.recent.iter().map(|(_, results)| results.clone()).collect();
+        let mut positions = self.context.positions.lock();
         let position = Position {
             scheduled: scheduled.clone(),
             inputs_advanced: self.inputs_advanced.clone(),
-            complete_from_ms: self.complete_from_ms.take(),
+            complete_from_ms: complete_from_ms(
+                positions.get(&key).and_then(|own| own.complete_from_ms),
+            ),
             until_ms: self.next_ms() - 1,
             begun_ms: self.next_ms() - self.scheduled.group.interval_ms,
             corrections: self.corrections.clone(),
             is_current,
             recent,
         };
-        let mut positions = self.context.positions.lock();
         positions.insert(key.clone(), position);
         let of_tenant = positions.range(Kind::Group.key(&scheduled.tenant, "")..).map(|(_, of)| of);
         for other in of_tenant.take_while(|of| of.scheduled.tenant == scheduled.tenant) {

@@ -128,6 +128,11 @@ impl<'a> RangeReader<'a> {
         self.status().map(|()| rows)
     }
 
+    /// The number of seeks that take as long as all reads so far.
+    pub(super) fn work_in_seeks(&self) -> usize {
+        self.work_bytes / SEEK_BYTES
+    }
+
     fn status(&self) -> Result<(), Stop> {
         match self.iterator.status() {
             Ok(()) => Ok(()),

@@ -1,5 +1,6 @@
 //! Snapshots of a RocksDB database.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -14,6 +15,13 @@ use crate::{
     Batch, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Op, Result, Snapshot,
     numbered_keys,
 };
+
+/// A yield costs as much as a small read, so a thread reads for about 0.25 ms between two.
+const SEEKS_PER_YIELD: usize = 32;
+
+thread_local! {
+    static SEEKS_SINCE_YIELD: Cell<usize> = const { Cell::new(0) };
+}
 
 pub(super) struct RealSnapshot {
     version: Arc<Version>,
@@ -56,16 +64,20 @@ impl RealSnapshot {
         mut ranges: Vec<KeyRange>,
         wanted: Rows,
     ) -> Result<Vec<Vec<KeyValue>>> {
-        let mut found = self.version.scan(family, &ranges, &wanted, Reach::Memory)?;
+        let (mut found, seeks) = self.version.scan(family, &ranges, &wanted, Reach::Memory)?;
         if found.len() == ranges.len() {
-            // Callers count on other tasks running during a read.
-            yield_now().await;
+            // Callers count on other tasks running between their reads.
+            SEEKS_SINCE_YIELD.set(SEEKS_SINCE_YIELD.get() + 1 + seeks);
+            if SEEKS_SINCE_YIELD.get() >= SEEKS_PER_YIELD {
+                SEEKS_SINCE_YIELD.set(0);
+                yield_now().await;
+            }
             return Ok(found);
         }
         let rest = ranges.split_off(found.len());
         let version = Arc::clone(&self.version);
         let read = move || version.scan(family, &rest, &wanted, Reach::Disk);
-        found.extend(run_read(&self.version.info.reads, read).await?);
+        found.extend(run_read(&self.version.info.reads, read).await?.0);
         Ok(found)
     }
 }
@@ -113,14 +125,15 @@ impl Snapshot for RealSnapshot {
 
 impl Version {
     /// Reads ranges with one iterator, since creating an iterator costs more than moving it. It
-    /// stops before the first range that is beyond its reach.
+    /// stops before the first range that is beyond its reach. It also returns its work, as a
+    /// number of seeks.
     fn scan(
         &self,
         family: ColumnFamilyId,
         ranges: &[KeyRange],
         wanted: &Rows,
         reach: Reach,
-    ) -> Result<Vec<Vec<KeyValue>>> {
+    ) -> Result<(Vec<Vec<KeyValue>>, usize)> {
         let family = self.info.family(self.snapshot.db(), family)?;
         let mut options = reach.options(ranges);
         options.fill_cache(!matches!(wanted, Rows::First(_)));
@@ -147,7 +160,7 @@ impl Version {
                 Err(Stop::Failed(error)) => return Err(self.info.error("scan", &error)),
             }
         }
-        Ok(found)
+        Ok((found, reader.work_in_seeks()))
     }
 }
 

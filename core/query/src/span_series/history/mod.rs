@@ -78,7 +78,8 @@ pub(super) struct History {
 }
 
 impl SpanSeries {
-    /// Returns a source that leaves out the old series of tenants that have a cutover.
+    /// Returns a source that leaves out the old series of tenants that have a cutover, and the stored
+    /// series that have the name of episodes.
     #[must_use]
     pub fn without_old_series(self) -> Self {
         SpanSeries { ignores_old_series: true, ..self }
