@@ -383,6 +383,18 @@ groups:
           description: "New data takes more space than retention frees. Enlarge the disk, add cores or shorten the retention."
           runbook: docs/guides/operations.md#tributarydiskfillingup
 
+      - alert: TributaryCatalogueLarge
+        expr: |
+          max by (instance) (last_over_time(tributary_store_catalogue_bytes[1m]))
+            > max by (instance) (last_over_time(tributary_memory_budget_bytes{consumer="catalogue"}[1m]))
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The catalogue of stored data takes {{ $value | humanize1024 }}B on {{ $labels.instance }}, which is more than its budget."
+          description: "It grows with the tenants and with the age of their data. Raise the setting 'memory', or shorten the retention."
+          runbook: docs/guides/operations.md#tributarycataloguelarge
+
       # The lowest value counts, since the cores adopt the deletion clock that is furthest ahead.
       - alert: TributaryDeletionPaused
         expr: min(last_over_time(tributary_cluster_deletion_lag_seconds[1m])) > 86400

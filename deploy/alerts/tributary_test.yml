@@ -126,6 +126,23 @@ tests:
         exp_samples:
           - { labels: '{alertname="TributaryReplicasDiverged", severity="critical"}', value: 1 }
 
+  - name: the catalogue is large if it exceeds the budget of its own core for an hour
+    interval: 30s
+    input_series:
+      - series: 'tributary_store_catalogue_bytes{instance="core-1:8888"}'
+        values: 200x140
+      - series: 'tributary_store_catalogue_bytes{instance="core-2:8888"}'
+        values: 200x140
+      - series: 'tributary_memory_budget_bytes{instance="core-1:8888", consumer="catalogue"}'
+        values: 100x140
+      - series: 'tributary_memory_budget_bytes{instance="core-2:8888", consumer="catalogue"}'
+        values: 500x140
+    promql_expr_test:
+      - expr: sum by (instance) (ALERTS{alertname="TributaryCatalogueLarge", alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - { labels: '{instance="core-1:8888"}', value: 1 }
+
   - name: deletion is paused only if it lags by more than a day on all cores
     interval: 15s
     input_series:

@@ -5,7 +5,7 @@ use tributary_proto::{Ack, ProposeError};
 use tributary_runtime::{Counter, Gauge, Histogram, Metric, metric_specs, metrics};
 use tributary_wal::streams::Usage;
 
-use crate::run::{Content, Run, SeriesKind, Stream};
+use crate::run::{Content, RunList, SeriesKind, Stream};
 
 metrics! {
     #[derive(Debug, Default)]
@@ -111,14 +111,15 @@ impl StoreMetrics {
     /// Passes the sizes of these runs to `change`, each with the gauge that includes it.
     pub(crate) fn each_run_gauge<'a>(
         &self,
-        lists: impl Iterator<Item = (&'a Tenant, &'a [Run])>,
+        lists: impl Iterator<Item = (&'a Tenant, &'a RunList)>,
         change: fn(&Gauge, u64),
     ) {
-        for (_, runs) in lists {
-            change(&self.catalogue_bytes, size_of_val(runs) as u64);
+        for (_, list) in lists {
+            change(&self.catalogue_bytes, list.memory_bytes() as u64);
+            change(self.run_gauge(list.content(), Stream::Values), list.old_bytes());
             for stream in Stream::ALL {
-                let bytes = runs.iter().map(|run| run.stream_bytes[stream as usize]).sum();
-                change(self.run_gauge(runs[0].content, stream), bytes);
+                let bytes = list.recent().iter().map(|run| run.stream_bytes[stream as usize]).sum();
+                change(self.run_gauge(list.content(), stream), bytes);
             }
         }
     }

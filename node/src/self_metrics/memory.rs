@@ -81,6 +81,7 @@ pub(crate) fn collect(components: &[Metric], budgets: &Budgets, disk: &RealDisk)
         ("head", budgets.head_bytes),
         ("active_series", budgets.known_series_bytes + budgets.active_series_bytes),
         ("index_cache", budgets.index_cache_bytes),
+        ("catalogue", budgets.catalogue_bytes),
         ("incidents", budgets.incidents_bytes),
         ("block_cache", budgets.block_cache_bytes),
         ("write_buffers", budgets.write_buffer_bytes),

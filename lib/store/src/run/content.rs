@@ -121,6 +121,11 @@ impl Content {
         matches!(self, Content::Index(_) | Content::MonthIndex(_))
     }
 
+    /// Whether it has stored samples or their index.
+    pub(crate) fn is_of_series(self) -> bool {
+        matches!(self, Content::Samples | Content::Index(SeriesKind::Series))
+    }
+
     /// Whether its runs stand beside those that they were made of.
     pub(crate) fn is_copy(self) -> bool {
         matches!(self, Content::MonthIndex(SeriesKind::Aggregates) | Content::DaySums(_))

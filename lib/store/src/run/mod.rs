@@ -24,10 +24,13 @@ mod builder;
 mod chunk;
 mod content;
 mod description;
+mod list;
+mod packed;
 mod slice;
 
 pub(crate) use builder::RunBuilder;
 pub(crate) use chunk::{Chunk, ChunkBuilder};
 pub(crate) use content::{Content, SeriesKind, Stream};
 pub(crate) use description::{FINAL_LEVEL, Run, RunRows};
+pub(crate) use list::{RunList, overlapping};
 pub(crate) use slice::Slice;

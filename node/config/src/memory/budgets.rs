@@ -55,6 +55,9 @@ pub struct Budgets {
     /// The state of the search for incidents. Only the evaluator of rules has one, so the pool has
     /// no share for it.
     pub incidents_bytes: usize,
+    /// The descriptions of all stored data. Nothing can be evicted from them, so an alert fires
+    /// above this size.
+    pub catalogue_bytes: usize,
     /// The edge's table of groups, their open windows, and the totals that Prometheus scrapes.
     pub groups_bytes: usize,
     /// The number of groups in that table.
@@ -133,6 +136,7 @@ impl Budgets {
             soft_limit_bytes,
             queries_bytes,
             incidents_bytes: (queries_bytes / 2).min(768 * MIB),
+            catalogue_bytes: by_role(pool / 16, 0),
             groups_bytes,
             groups,
             dedup_bytes: by_role(pool / 32, pool / 16).clamp(8 * MIB, GIB),

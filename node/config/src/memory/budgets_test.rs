@@ -23,7 +23,10 @@ fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
             let of_files = if role == Role::Core { of_files } else { 0 };
             let of_rocksdb = of.block_cache_bytes + of.write_buffer_bytes + of_files;
             let of_series = of.known_series_bytes + of.active_series_bytes;
-            let full = base_bytes + 2 * in_small_allocations + of_edge + of_rocksdb + of_series;
+            // On the smallest core, the minimums of other budgets take the catalogue's share.
+            let of_catalogue = if mib > 512 { of.catalogue_bytes } else { 0 };
+            let of_store = of_rocksdb + of_series + of_catalogue;
+            let full = base_bytes + 2 * in_small_allocations + of_edge + of_store;
             assert!(full <= of.soft_limit_bytes, "{role:?} needs {full} bytes: {of:?}");
             assert!(of.soft_limit_bytes < of.hard_limit_bytes);
             assert_eq!(of.hard_limit_bytes + of.queries_bytes, mib * MIB);
@@ -103,7 +106,7 @@ fn the_guide_has_the_budgets_of_its_examples() {
             expected += &format!("{line}\n");
         }
     }
-    assert_eq!(rows, 20);
+    assert_eq!(rows, 21);
     expect_test::expect_file!["../../../../docs/guides/memory.md"].assert_eq(&expected);
 }
 
@@ -128,6 +131,7 @@ fn cell(name: &str, of: &Budgets) -> Option<String> {
         "Number of label sets" => format!("{:.1} million", of.groups as f64 / 1e6),
         "Hashes of requests" => size(of.dedup_bytes),
         "Series that the edge knows" => size(of.known_series_bytes),
+        "Catalogue" => size(of.catalogue_bytes),
         "Series that the shards know" => size(of.active_series_bytes),
         "Tail sampling" => size(of.sampling_bytes),
         "Request bodies" => size(of.bodies_bytes),

@@ -14,6 +14,7 @@ use crate::delete::DeleteCommand;
 use crate::family::DAY_MS;
 use crate::family::commit::CheckpointRow;
 use crate::log_position::Leader;
+use crate::run::RunList;
 use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_commands};
 use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
 use crate::shard::model::active_series::ActiveSeriesCache;
@@ -227,7 +228,7 @@ impl ShardState {
     pub(crate) fn has_expired_runs(&self) -> bool {
         self.changed.cutoffs.iter().any(|tenant| {
             let cutoffs = self.view.cutoffs(tenant);
-            let mut oldest = self.view.catalogue.for_tenant(tenant).map(|runs| &runs[0]);
+            let mut oldest = self.view.catalogue.lists(tenant).map(RunList::first);
             oldest.any(|run| {
                 run.period().to_ms.saturating_add(DAY_MS) <= run.content.cutoff_ms(cutoffs)
             })

@@ -4,7 +4,7 @@
 //! It only grows while the shard is open, so all views share it. It may claim data that is gone,
 //! but never lacks any.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use tributary_model::{Family, Tenant};
@@ -18,7 +18,7 @@ use crate::shard::model::head::TenantBatch;
 use crate::shard::model::view::Layouts;
 
 #[derive(Default)]
-pub(crate) struct Contents(Mutex<BTreeMap<Tenant, TenantContent>>);
+pub(crate) struct Contents(Mutex<HashMap<Tenant, TenantContent>>);
 
 #[derive(Clone, Copy, Debug)]
 pub struct TenantContent {
@@ -41,7 +41,7 @@ pub struct NameFilter(u128);
 impl Contents {
     /// The summary of a shard that has just been opened.
     pub(crate) fn new(catalogue: &Catalogue, layouts: &Layouts) -> Self {
-        let mut all = BTreeMap::<Tenant, TenantContent>::new();
+        let mut all = HashMap::<Tenant, TenantContent>::new();
         for (tenant, _) in layouts.keys() {
             all.entry(tenant.clone()).or_default().has_groups = true;
         }
@@ -52,7 +52,7 @@ impl Contents {
             content.has_aggregates = [Content::Index, Content::MonthIndex]
                 .iter()
                 .any(|index| !catalogue.runs(tenant, index(SeriesKind::Aggregates)).is_empty());
-            if let Some(last) = catalogue.runs(tenant, Content::Index(SeriesKind::Series)).last() {
+            if let Some(last) = catalogue.last(tenant, Content::Index(SeriesKind::Series)) {
                 content.metrics_from_ms = last.start_ms.saturating_sub(DAY_MS);
                 content.lacks_old_metrics = true;
             }

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
 use crate::family::{CutoffsByTenant, DAY_MS, Damaged, Day, RetentionCutoffs, TimePartition};
-use crate::run::{Run, Slice};
+use crate::run::Slice;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::contents::Contents;
 use crate::shard::model::damage::Damage;
@@ -228,7 +228,7 @@ impl View {
     /// The end of the last day with data of any tenant. Only days before that of `time_ms` count.
     pub fn latest_before(&self, time_ms: i64) -> Option<i64> {
         let parts = self.catalogue.tenants().flat_map(|tenant| self.catalogue.day_parts(tenant));
-        let written = parts.map(Run::day);
+        let written = parts.map(|part| part.day());
         let head_batches =
             self.head.tenants().into_iter().flat_map(|tenant| self.head.for_tenant(tenant));
         let in_head = head_batches

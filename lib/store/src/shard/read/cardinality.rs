@@ -65,7 +65,7 @@ impl View {
     ) -> tributary_disk::Result<Members> {
         let mut pending = off_runtime(|| pending_by_day(tenant, &self.head));
         pending.retain(|(kind, _), _| *kind == of);
-        let written = self.catalogue.runs(tenant, Content::Index(of)).last().map(Run::day);
+        let written = self.catalogue.last(tenant, Content::Index(of)).map(Run::day);
         // Only the last day counts.
         let Some(day) = pending.keys().map(|(_, day)| *day).chain(written).max() else {
             return Ok(Members::default());

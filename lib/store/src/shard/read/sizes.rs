@@ -7,7 +7,7 @@ use std::ops::AddAssign;
 use tributary_model::Tenant;
 
 use crate::family::{self, DAY, DAY_MS, HOUR, Tier};
-use crate::run::{Content, Run, SeriesKind, Stream};
+use crate::run::{Content, Run, RunList, SeriesKind, Stream};
 use crate::shard::model::view::View;
 
 /// The approximate bytes of one day, by the retention after which they are freed.
@@ -34,13 +34,13 @@ impl AddAssign for DayBytes {
 impl View {
     /// The approximate size of a tenant's runs, in bytes.
     pub async fn bytes(&self, tenant: &Tenant) -> tributary_disk::Result<u64> {
-        let bytes: u64 = self.catalogue.for_tenant(tenant).flatten().map(Run::bytes).sum();
+        let bytes = self.catalogue.stored_bytes(tenant);
         Ok((bytes as f64 * self.compression().await?) as u64)
     }
 
     /// The approximate size of the runs of all tenants and of the head, in bytes.
     pub async fn total_bytes(&self) -> tributary_disk::Result<u64> {
-        let bytes: u64 = self.catalogue.all().flat_map(|(_, runs)| runs).map(Run::bytes).sum();
+        let bytes: u64 = self.catalogue.sizes().map(|(.., stored_bytes)| stored_bytes).sum();
         Ok((bytes as f64 * self.compression().await?) as u64 + self.head.bytes() as u64)
     }
 
@@ -58,11 +58,11 @@ impl View {
 
     fn daily_bytes_of(&self, tenant: &Tenant, compression: f64) -> BTreeMap<i64, DayBytes> {
         let mut days = BTreeMap::<i64, DayBytes>::new();
-        for run in self.catalogue.for_tenant(tenant).flatten() {
+        for run in self.catalogue.lists(tenant).flat_map(RunList::iter) {
             let starts = Vec::from_iter(DAY.starts(run.extent()));
             let share = compression / starts.len() as f64;
             for start_ms in starts {
-                days.entry(start_ms.div_euclid(DAY_MS)).or_default().add_run(run, share);
+                days.entry(start_ms.div_euclid(DAY_MS)).or_default().add_run(&run, share);
             }
         }
         days
@@ -70,8 +70,11 @@ impl View {
 
     /// The share of their bytes that runs take once RocksDB has compressed them.
     async fn compression(&self) -> tributary_disk::Result<f64> {
-        let runs = self.catalogue.all().flat_map(|(_, runs)| runs);
-        let archived: u64 = runs.filter(|run| run.rows().is_archived).map(Run::bytes).sum();
+        let archived_bytes = |(_, list): (_, &RunList)| {
+            let recent = list.recent().iter().filter(|run| run.rows().is_archived);
+            list.old_bytes() + recent.map(Run::bytes).sum::<u64>()
+        };
+        let archived: u64 = self.catalogue.all().map(archived_bytes).sum();
         let on_disk = self.snapshot.bytes(family::ARCHIVE, (Vec::new(), vec![0xff])).await?;
         let is_known = (MIN_MEASURED_BYTES..archived).contains(&on_disk);
         Ok(if is_known { on_disk as f64 / archived as f64 } else { 1.0 })

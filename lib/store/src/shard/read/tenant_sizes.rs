@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use tributary_model::Tenant;
 
-use crate::run::Run;
 use crate::shard::model::view::View;
 
 #[derive(Debug, Default)]
@@ -23,9 +22,9 @@ impl TenantSizes {
     pub fn of(views: &[View]) -> Self {
         let mut sizes = BTreeMap::<Tenant, TenantSize>::new();
         for view in views {
-            for (tenant, runs, stored_bytes) in view.catalogue.sizes() {
+            for (tenant, memory_bytes, stored_bytes) in view.catalogue.sizes() {
                 let size = sizes.entry(tenant.clone()).or_default();
-                size.memory_bytes += (runs * size_of::<Run>()) as u64;
+                size.memory_bytes += memory_bytes as u64;
                 size.stored_bytes += stored_bytes;
             }
             for (tenant, bytes) in view.head.sizes() {

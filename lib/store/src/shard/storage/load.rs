@@ -83,10 +83,12 @@ pub(crate) async fn load(
     }
     let all_deletes = Arc::new(deletes.clone());
     cutoffs.iter().for_each(|(tenant, cutoffs)| deletes.remove_expired(tenant, *cutoffs));
+    let mut catalogue = Arc::new(catalogue);
+    catalogue.pack();
     let view = View::new(ViewData {
         snapshot,
         contents: Arc::new(Contents::new(&catalogue, &layouts)),
-        catalogue: Arc::new(catalogue),
+        catalogue,
         index_cache: Arc::new(IndexCache::new(options.index_cache_bytes, metrics)),
         head: Head::default(),
         layouts: Arc::new(layouts),

@@ -372,8 +372,8 @@ impl ShardService {
     fn count_runs(&mut self, catalogue: Arc<Catalogue>) {
         if !Arc::ptr_eq(&catalogue, &self.counted_runs) {
             let before = std::mem::replace(&mut self.counted_runs, catalogue);
-            self.metrics.each_run_gauge(self.counted_runs.all(), Gauge::add);
-            self.metrics.each_run_gauge(before.all(), Gauge::sub);
+            self.metrics.each_run_gauge(self.counted_runs.lists_not_in(&before), Gauge::add);
+            self.metrics.each_run_gauge(before.lists_not_in(&self.counted_runs), Gauge::sub);
         }
     }
 

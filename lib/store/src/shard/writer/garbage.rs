@@ -141,9 +141,7 @@ impl Garbage {
     ) -> Result<(), ShardError> {
         self.undeleted.sort_unstable_by_key(|rows| (rows.is_archived, rows.number));
         let Some(&last) = self.undeleted.last() else { return Ok(()) };
-        let is_below = |rows: &RunRows| rows.family() == last.family() && rows.number < last.number;
-        let living = catalogue.all().flat_map(|(_, runs)| runs).map(Run::rows);
-        let barrier = living.filter(is_below).map(|rows| rows.number).max();
+        let barrier = catalogue.all().filter_map(|(_, list)| list.last_before(last)).max();
         let is_apart =
             |rows: &RunRows| rows.family() != last.family() || Some(rows.number) < barrier;
         let first = self.undeleted.partition_point(is_apart);

@@ -110,7 +110,7 @@ const OWN_FILES_BYTES: u64 = 1 << 20;
 impl Writer {
     pub(crate) fn new(database: Database, loaded: &LoadedShard, phase: f64) -> Self {
         let ViewData { catalogue, cutoffs, layouts, ingested, .. } = (*loaded.view).clone();
-        let runs = catalogue.all().flat_map(|(_, runs)| runs).map(|run| run.number);
+        let runs = catalogue.all().flat_map(|(_, list)| list.iter()).map(|run| run.number);
         let numbers = runs.chain(loaded.garbage.iter().map(|rows| rows.number));
         let mut writer = Writer {
             database,
@@ -226,6 +226,7 @@ impl Writer {
     /// Chooses the next jobs. That is needed after the last one, and after each checkpoint.
     fn plan(&mut self) {
         self.postponed.retain(|_, until| Instant::now() < *until);
+        self.catalogue.pack();
         let Writer { catalogue, cutoffs, written, received_ms, phase, .. } = &*self;
         let schedule = Schedule::new(catalogue, cutoffs, written.id, *received_ms, *phase);
         // Dropping a run needs neither its rows nor disk space.

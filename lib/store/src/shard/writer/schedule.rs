@@ -14,8 +14,8 @@ use tributary_model::{Tenant, WindowEnd};
 use super::job::{Job, MergeJob, SumsJob};
 use crate::delete::TimeRange;
 use crate::family::{CutoffsByTenant, DAY_MS, RetentionCutoffs, Tier, TimePartition};
-use crate::run::{Content, FINAL_LEVEL, Run, SeriesKind};
-use crate::shard::model::catalogue::{Catalogue, overlapping};
+use crate::run::{Content, FINAL_LEVEL, Run, RunList, SeriesKind, overlapping};
+use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::tombstones::TombstoneSet;
 
 /// The number of runs of level 0 that are merged, and that of any higher level. So a value is
@@ -69,8 +69,8 @@ impl<'a> Schedule<'a> {
         received_ms: i64,
         phase: f64,
     ) -> Self {
-        let with_data = catalogue.all().filter(|(_, runs)| !runs[0].content.is_index());
-        let last_periods = with_data.filter_map(|(_, runs)| periods(runs).next_back());
+        let with_data = catalogue.all().filter(|(_, list)| !list.content().is_index());
+        let last_periods = with_data.filter_map(|(_, list)| periods(list.recent()).next_back());
         let last_ms = |run: &Run| match run.content {
             // Samples from the future are never stored.
             Content::Samples => run.last_ms,
@@ -83,12 +83,12 @@ impl<'a> Schedule<'a> {
 
     /// The jobs of the most urgent kind that has any, without the purges. They share no run.
     pub(super) fn jobs(self, is_allowed: impl Fn(&Job) -> bool) -> Vec<Job> {
-        let lists = || self.catalogue.all();
+        let lists = || self.catalogue.all().map(|(tenant, list)| (tenant, list.recent()));
         let groups =
             || lists().flat_map(|(tenant, runs)| mergeable(runs).map(move |runs| (tenant, runs)));
         let tenants = self.catalogue.tenants();
         let kinds: [&mut dyn Iterator<Item = Job>; 6] = [
-            &mut lists().filter_map(|(tenant, runs)| self.drop(tenant, runs)),
+            &mut self.catalogue.all().filter_map(|(tenant, list)| self.drop(tenant, list)),
             &mut groups().filter_map(|(tenant, runs)| merge_level(tenant, runs)),
             &mut lists().flat_map(|(tenant, runs)| self.downsample(tenant, runs)),
             &mut groups().filter_map(|(tenant, runs)| self.finish(tenant, runs)),
@@ -111,8 +111,8 @@ impl<'a> Schedule<'a> {
         let mut is_clear = true;
         for tombstone in deletes.iter().filter(|one| one.at > known && one.commit.is_some()) {
             let tenant = &tombstone.delete.tenant;
-            let all = self.catalogue.for_tenant(tenant);
-            let runs = all.flat_map(|runs| overlapping(runs, tombstone.delete.range));
+            let lists = self.catalogue.lists(tenant);
+            let runs = lists.flat_map(|list| list.overlapping(tombstone.delete.range));
             let mut stale = runs.filter(|run| tombstone.may_affect(run)).peekable();
             is_clear &= stale.peek().is_none();
             if is_clear {
@@ -136,12 +136,13 @@ impl<'a> Schedule<'a> {
         &runs[..runs.partition_point(|run| run.is_expired(cutoffs))]
     }
 
-    fn drop(self, tenant: &Tenant, runs: &'a [Run]) -> Option<Job> {
-        if matches!(runs[0].content, Content::Deltas { .. }) {
+    fn drop(self, tenant: &Tenant, list: &RunList) -> Option<Job> {
+        let cutoffs = self.cutoffs_of(tenant);
+        if matches!(list.content(), Content::Deltas { .. }) || !list.first().is_expired(cutoffs) {
             return None;
         }
-        let first = self.expired(tenant, runs).chunks(MAX_INPUTS).next()?;
-        Some(Job::Drop(tenant.clone(), first.to_vec()))
+        let expired = list.iter().take_while(|run| run.is_expired(cutoffs));
+        Some(Job::Drop(tenant.clone(), expired.take(MAX_INPUTS).collect()))
     }
 
     /// Moves expired deltas to the tier that retains them, one day at a time.
@@ -168,8 +169,7 @@ impl<'a> Schedule<'a> {
         let is_archived = |run: &Run| run.rows().is_archived;
         let end_ms = last.period().to_ms;
         let next_period = TimeRange { from_ms: end_ms, to_ms: end_ms.saturating_add(1) };
-        let is_followed =
-            || !overlapping(self.catalogue.runs(tenant, last.content), next_period).is_empty();
+        let is_followed = || !self.catalogue.runs_in(tenant, last.content, next_period).is_empty();
         let may_grow = !is_archived(last) && (is_archived(&runs[0]) || !is_followed());
         let is_quiet = self.checkpoint >= last.last_checkpoint + QUIET_CHECKPOINTS;
         if end_ms > ended_ms || (may_grow && !is_quiet) {
@@ -211,7 +211,7 @@ impl<'a> Schedule<'a> {
         let content = Content::MonthIndex(SeriesKind::Aggregates);
         let days = self.catalogue.runs(tenant, Content::Index(SeriesKind::Aggregates));
         months(days).filter_map(move |(month, days)| {
-            let known = overlapping(self.catalogue.runs(tenant, content), month);
+            let known = self.catalogue.runs_in(tenant, content, month);
             let is_new =
                 |day: &&Run| known.iter().all(|of| day.last_checkpoint > of.last_checkpoint);
             let inputs = days.iter().filter(is_new).chain(known);
@@ -254,7 +254,7 @@ impl<'a> Schedule<'a> {
         index: &[Run],
         deletes: &TombstoneSet,
     ) -> Vec<Job> {
-        let lists = self.catalogue.for_tenant(tenant);
+        let lists = self.catalogue.of_groups(tenant);
         let lists = lists.filter(|runs| runs[0].content.is_of_operations());
         let sums = Vec::from_iter(lists.flat_map(|runs| overlapping(runs, month)));
         let parts = || sums.iter().filter(|run| run.content.is_index());
@@ -292,7 +292,7 @@ impl<'a> Schedule<'a> {
             }
             _ => Content::MonthIndex(SeriesKind::Operations),
         };
-        let runs = |content| overlapping(self.catalogue.runs(tenant, content), month);
+        let runs = |content| self.catalogue.runs_in(tenant, content, month);
         let inputs = [runs(content), runs(days)].concat();
         let has_capacity = held_bytes(&inputs[0]) < MAX_HELD_BYTES;
         Vec::from_iter(has_capacity.then(|| merge(tenant, &inputs, content, FINAL_LEVEL)))

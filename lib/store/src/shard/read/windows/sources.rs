@@ -8,8 +8,7 @@ use super::read_range::{ReadRange, WindowRequest};
 use super::resolutions::Resolutions;
 use crate::delete::TimeRange;
 use crate::family::{DAY_MS, HOUR, Tier, TimePartition};
-use crate::run::{Content, Run, SeriesKind, Slice, Stream};
-use crate::shard::model::catalogue::overlapping;
+use crate::run::{Content, Run, SeriesKind, Slice, Stream, overlapping};
 use crate::shard::model::view::View;
 
 /// The most windows that a page has if its groups have spans in every window. A window takes 2 to
@@ -63,7 +62,7 @@ impl<'a> Sources<'a> {
 
     /// Adds the slices of all runs of one kind.
     pub(super) fn add_runs(&mut self, view: &'a View, tenant: &Tenant, wanted: SeriesKind) {
-        for runs in view.catalogue.for_tenant(tenant) {
+        for runs in view.catalogue.of_groups(tenant) {
             let (kind, id, tier) = match runs[0].content {
                 Content::Deltas { kind, layout, tier } => (kind, layout, tier),
                 Content::OperationSums { layout, .. } => {
@@ -123,7 +122,7 @@ impl<'a> Sources<'a> {
         width_ms: i64,
     ) -> Option<&'a Run> {
         let sums = view.catalogue.day_sums(tenant, run).filter(|sums| !self.has_deletes(sums))?;
-        let of_day = overlapping(view.catalogue.runs(tenant, run.content), sums.period());
+        let of_day = view.catalogue.runs_in(tenant, run.content, sums.period());
         let extent = sums.extent();
         let is_whole = extent.intersection(self.range.decoded) == extent && {
             let resolutions = self.resolutions(sums, extent, Tier::Raw, width_ms);
