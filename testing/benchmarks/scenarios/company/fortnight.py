@@ -24,6 +24,8 @@ from testing.harness.client import CALLS
 from testing.harness.traffic import DAY, HOUR
 
 DAYS, MEMORY_MIB = 14, 2048
+# Two CPUs take the 14 days of this rate in less than an hour.
+MAX_SPANS_PER_SECOND = 250
 # One request after the other would mostly wait for the journal.
 SECONDS_IN_FLIGHT = 30
 # The peak of the last days may exceed that of as many days before them by this share.
@@ -33,7 +35,8 @@ CONSUMERS = "label_sets", "head", "index_cache", "block_cache", "catalogue", "na
 
 def measure(run):
     goals = replace(run.data_set.goals, memory_mib=MEMORY_MIB)
-    data_set = replace(run.data_set, regions=(), goals=goals)
+    rate = min(run.data_set.spans_per_second, MAX_SPANS_PER_SECOND)
+    data_set = replace(run.data_set, regions=(), goals=goals, spans_per_second=rate)
     first = floor_to(time.time(), HOUR) - DAYS * DAY
     peaks, refusals = [], []
     with Core(data_set, run.directory / "fortnight") as core:
