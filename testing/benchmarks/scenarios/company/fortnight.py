@@ -24,8 +24,11 @@ from testing.harness.client import CALLS
 from testing.harness.traffic import DAY, HOUR
 
 DAYS, MEMORY_MIB = 14, 2048
-# Two CPUs take the 14 days of this rate in less than an hour.
+# Two CPUs take the 14 days of this rate in about an hour.
 MAX_SPANS_PER_SECOND = 250
+# An edge keeps a label set by its own clock. With the default of an hour it would hold the versions of all days, and
+# count the spans of the fourth day in overflow label sets.
+IDLE = "2m"
 # One request after the other would mostly wait for the journal.
 SECONDS_IN_FLIGHT = 30
 # The peak of the last days may exceed that of as many days before them by this share.
@@ -40,6 +43,7 @@ def measure(run):
     first = floor_to(time.time(), HOUR) - DAYS * DAY
     peaks, refusals = [], []
     with Core(data_set, run.directory / "fortnight") as core:
+        core.config["edge"] = {"label_sets": {"idle": IDLE}}
         core.restart()
         print_head("day", "minutes", "peak, MiB", "at its end", *(f"`{name}`" for name in CONSUMERS), "open files")
         for day in range(DAYS):
