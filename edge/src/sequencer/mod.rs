@@ -31,7 +31,7 @@ use tributary_receivers::{IngestError, SourceOffsets};
 
 use self::flushing::{ByShard, by_shard};
 use self::known_series::KnownSeries;
-use self::sync_delay::{DELAY, SyncDelay};
+use self::sync_delay::SyncDelay;
 use crate::dedup::Dedup;
 use crate::delivery::copy_queue::CopyQueue;
 use crate::delivery::exemplar_queue::ExemplarQueue;
@@ -314,10 +314,8 @@ impl Sequencer {
 
     /// Waits a moment for further commands, if that is likely to save syncs.
     async fn wait_for_more(&mut self, waiting: &mut Vec<Command>) {
-        if !self.sync_delay.is_due(waiting.len()) {
-            return;
-        }
-        tokio::time::sleep_until(waiting[0].queued_at + DELAY).await;
+        let Some(delay) = self.sync_delay.next(waiting.len()) else { return };
+        tokio::time::sleep_until(waiting[0].queued_at + delay).await;
         self.take_commands(waiting);
         self.sync_delay.ended(waiting.len(), waiting[waiting.len() - 1].queued_at.elapsed());
     }

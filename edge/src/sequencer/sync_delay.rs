@@ -5,39 +5,53 @@
 //! pace, requests arrive one by one, and each would pay for a sync of its own. But clients that
 //! send only after they have a response would just be slowed down by a delay. All their requests
 //! arrive at its beginning, which tells them apart.
+//!
+//! The delay begins short. While requests keep arriving, it grows until enough of them share a sync.
 
 use std::time::Duration;
 
-/// The time for which a request waits for others to share its sync.
-pub(super) const DELAY: Duration = Duration::from_millis(10);
+/// The shortest and the longest time for which a request waits for others to share its sync.
+const MIN_DELAY: Duration = Duration::from_millis(10);
+const MAX_DELAY: Duration = Duration::from_millis(30);
 /// The number of requests in a sync from which its cost no longer matters.
 const ENOUGH_REQUESTS: usize = 8;
 /// The greatest number of syncs between two attempts, while delays gain nothing.
 const MAX_SKIPPED: u32 = 256;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct SyncDelay {
+    delay: Duration,
     /// The number of syncs that begin at once before the next delay.
     to_skip: u32,
     /// The number of syncs that will begin at once after the next delay, if that gains nothing.
     penalty: u32,
 }
 
+impl Default for SyncDelay {
+    fn default() -> Self {
+        SyncDelay { delay: MIN_DELAY, to_skip: 0, penalty: 0 }
+    }
+}
+
 impl SyncDelay {
-    /// Whether the next sync is delayed, for which this number of requests waits.
-    pub(super) fn is_due(&mut self, requests: usize) -> bool {
+    /// The delay of the next sync, for which this number of requests waits. `None` if it begins at
+    /// once.
+    pub(super) fn next(&mut self, requests: usize) -> Option<Duration> {
         let is_due = self.to_skip == 0 && requests < ENOUGH_REQUESTS;
         self.to_skip = self.to_skip.saturating_sub(1);
-        is_due
+        is_due.then_some(self.delay)
     }
 
     /// Learns from a delay that ended with this number of requests, none of which came in the last
     /// `silence`.
     pub(super) fn ended(&mut self, requests: usize, silence: Duration) {
         // Twice the average time between two requests, and half of the delay at most.
-        if requests > 1 && silence <= 2 * DELAY / requests.max(4) as u32 {
+        if requests > 1 && silence <= 2 * self.delay / requests.max(4) as u32 {
+            let for_enough = self.delay * ENOUGH_REQUESTS as u32 / requests as u32;
+            self.delay = for_enough.clamp(MIN_DELAY, MAX_DELAY);
             self.penalty = 0;
         } else {
+            self.delay = MIN_DELAY;
             self.to_skip = self.penalty;
             self.penalty = (2 * self.penalty + 1).min(MAX_SKIPPED);
         }
@@ -52,7 +66,7 @@ mod tests {
     fn delays(delay: &mut SyncDelay, (before, after): (usize, usize), silence: Duration) -> usize {
         let mut waits = 0;
         for _ in 0..1000 {
-            if delay.is_due(before) {
+            if delay.next(before).is_some() {
                 delay.ended(after, silence);
                 waits += 1;
             }
@@ -63,10 +77,32 @@ mod tests {
     #[test]
     fn only_requests_that_keep_arriving_are_delayed() {
         let mut delay = SyncDelay::default();
-        assert_eq!(delays(&mut delay, (1, 3), DELAY / 3), 1000);
+        assert_eq!(delays(&mut delay, (1, 3), MIN_DELAY / 3), 1000);
         assert_eq!(delays(&mut delay, (ENOUGH_REQUESTS, 30), Duration::ZERO), 0);
-        assert!(delays(&mut delay, (1, 1), DELAY) < 15, "one client waits for its answers");
-        assert!(delays(&mut delay, (1, 16), DELAY / 3) < 15, "many clients do so");
-        assert!(delays(&mut delay, (1, 3), DELAY / 3) > 700, "the delays begin again");
+        assert!(delays(&mut delay, (1, 1), MIN_DELAY) < 15, "one client waits for its answers");
+        assert!(delays(&mut delay, (1, 16), MIN_DELAY / 3) < 15, "many clients do so");
+        assert!(delays(&mut delay, (1, 3), MIN_DELAY / 3) > 700, "the delays begin again");
+    }
+
+    /// The delay after 20 syncs, while a request arrives after each `interval`.
+    fn settled(delay: &mut SyncDelay, interval: Duration) -> Duration {
+        for _ in 0..20 {
+            let waited = delay.next(1).expect("each delay gains something");
+            let later = waited.div_duration_f64(interval) as u32;
+            delay.ended(1 + later as usize, waited - later * interval);
+        }
+        delay.delay
+    }
+
+    #[test]
+    fn the_delay_is_no_longer_than_enough_requests_need() {
+        let mut delay = SyncDelay::default();
+        let ms = Duration::from_millis;
+        assert_eq!(settled(&mut delay, ms(5)), MAX_DELAY);
+        assert!((ms(14)..=ms(16)).contains(&settled(&mut delay, ms(2))));
+        assert_eq!(settled(&mut delay, ms(1) / 2), MIN_DELAY);
+        settled(&mut delay, ms(5));
+        delay.ended(1, MAX_DELAY);
+        assert_eq!(delay.next(1), Some(MIN_DELAY), "the clients wait for their responses");
     }
 }

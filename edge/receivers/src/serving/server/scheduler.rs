@@ -5,42 +5,67 @@
 //! these would wait for all 50. So a *busy* connection, one that has used more than its allowance of
 //! CPU time, waits here for a permit. There are as many permits as threads, which keeps all threads at
 //! work and Tokio's queues short.
+//!
+//! Going back to Tokio's queue wakes another thread, which costs as much as counting 100 spans. So
+//! no connection waits while all of them together have little to do, and one that wakes itself is
+//! polled again at once.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use futures::{pending, poll};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
-use tokio::task::yield_now;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::{consume_budget, yield_now};
 use tokio::time::{Instant, timeout};
 use tributary_platform::thread_cpu_time;
 
-/// The CPU time that a connection may use at once without becoming busy. An SDK's batch of 512 spans
-/// takes less.
-const BURST: Duration = Duration::from_millis(2);
-/// In the long run, a connection may use the elapsed time divided by this: 2.5 % of a CPU.
-const ALLOWANCE_DIVISOR: u32 = 40;
-/// Beyond this, CPU time is forgotten. So a connection is no longer busy after a second of rest.
-const MAX_USAGE: Duration = Duration::from_millis(25);
+/// A connection may use 2.5 % of a CPU. An SDK's batch of 512 spans takes less than the burst.
+const FOR_ONE: Allowance =
+    Allowance { burst: Duration::from_millis(2), divisor: 40, rest: Duration::from_secs(1) };
+/// All connections together may use a quarter of a thread before any of them waits.
+const FOR_ALL: Allowance = Allowance { burst: Duration::from_millis(5), divisor: 4, ..FOR_ONE };
 /// A connection then runs without a permit, so that many quiet connections cannot starve it.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(super) struct Scheduler {
     permits: Arc<Semaphore>,
+    /// The usage of all connections together.
+    load: Arc<Mutex<Usage>>,
 }
 
-/// The CPU time of a connection that its allowance has not yet made up for.
+#[derive(Clone, Copy)]
+struct Allowance {
+    /// The time that may be used at once.
+    burst: Duration,
+    /// In the long run, the elapsed time divided by this may be used.
+    divisor: u32,
+    /// After so much rest, all earlier usage is forgotten.
+    rest: Duration,
+}
+
+/// The time that was used, and that an allowance has not yet made up for.
 struct Usage {
-    cpu_time: Duration,
+    allowance: Allowance,
+    used: Duration,
     updated: Instant,
 }
 
+/// The waker of a connection. It wakes the connection's task only if that is waiting.
+#[derive(Default)]
+struct Wakeup(Notify);
+
 impl Scheduler {
     pub(super) fn for_this_runtime() -> Self {
-        let threads = Handle::current().metrics().num_workers();
-        Scheduler { permits: Arc::new(Semaphore::new(threads)) }
+        Scheduler::new(Handle::current().metrics().num_workers())
+    }
+
+    fn new(permits: usize) -> Self {
+        let load = Arc::new(Mutex::new(Usage::new(FOR_ALL)));
+        Scheduler { permits: Arc::new(Semaphore::new(permits)), load }
     }
 
     /// Runs a connection to its end. Once it is evicted it needs no permit, since a new connection
@@ -50,18 +75,26 @@ impl Scheduler {
         mut connection: impl Future<Output = ()> + Unpin,
         is_evicted: impl Fn() -> bool,
     ) {
+        let wakeup = Arc::new(Wakeup::default());
+        let waker = Waker::from(wakeup.clone());
+        let mut usage = Usage::new(FOR_ONE);
         // A new connection begins as a busy one, or a flood would only have to reconnect.
-        let mut usage = Usage { cpu_time: MAX_USAGE, updated: Instant::now() };
+        usage.add(FOR_ONE.rest);
         loop {
-            if usage.is_busy() && !is_evicted() {
+            if usage.is_exceeded() && self.load.lock().is_exceeded() && !is_evicted() {
                 self.await_permit().await;
             }
+            let began = Instant::now();
             let before = thread_cpu_time();
-            if poll!(&mut connection).is_ready() {
+            if Pin::new(&mut connection).poll(&mut Context::from_waker(&waker)).is_ready() {
                 return;
             }
-            usage.add(thread_cpu_time().saturating_sub(before));
-            pending!();
+            let cpu_time = thread_cpu_time().saturating_sub(before);
+            usage.add(cpu_time);
+            // A process that gets only a part of a CPU is fully loaded with little CPU time.
+            self.load.lock().add(cpu_time.max(began.elapsed()));
+            wakeup.0.notified().await;
+            consume_budget().await;
         }
     }
 
@@ -75,22 +108,43 @@ impl Scheduler {
 }
 
 impl Usage {
-    fn add(&mut self, cpu_time: Duration) {
-        self.cpu_time = (self.cpu_time + cpu_time).min(MAX_USAGE);
+    fn new(allowance: Allowance) -> Self {
+        Usage { allowance, used: Duration::ZERO, updated: Instant::now() }
     }
 
-    fn is_busy(&mut self) -> bool {
+    fn add(&mut self, time: Duration) {
+        self.catch_up();
+        self.used = (self.used + time).min(self.allowance.rest / self.allowance.divisor);
+    }
+
+    fn is_exceeded(&mut self) -> bool {
+        self.catch_up();
+        self.used > self.allowance.burst
+    }
+
+    fn catch_up(&mut self) {
         let now = Instant::now();
-        self.cpu_time = self.cpu_time.saturating_sub((now - self.updated) / ALLOWANCE_DIVISOR);
+        self.used = self.used.saturating_sub((now - self.updated) / self.allowance.divisor);
         self.updated = now;
-        self.cpu_time > BURST
+    }
+}
+
+impl Wake for Wakeup {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.0.notify_one();
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
     use std::sync::atomic::AtomicUsize;
     use std::sync::atomic::Ordering::Relaxed;
+    use std::task::Poll;
 
     use tokio::task::JoinSet;
     use tokio::time::{sleep, sleep_until};
@@ -114,7 +168,7 @@ mod tests {
             let polls = busy_polls.clone();
             let connection = Box::pin(async move {
                 sleep_until(start).await;
-                compute(2 * BURST);
+                compute(2 * FOR_ALL.burst);
                 for _ in 0..WAKEUPS {
                     yield_now().await;
                     polls.fetch_add(1, Relaxed);
@@ -135,16 +189,53 @@ mod tests {
         assert_eq!(busy_polls.load(Relaxed), BUSY * WAKEUPS);
     }
 
+    /// A scheduler without a free permit, whose connections have much to do for a minute.
+    fn overloaded() -> Scheduler {
+        let scheduler = Scheduler::new(0);
+        let rest = Duration::from_secs(60);
+        *scheduler.load.lock() = Usage::new(Allowance { rest, ..FOR_ALL });
+        scheduler.load.lock().add(rest);
+        scheduler
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_connection_waits_only_once_all_together_have_much_to_do() {
+        let began = Instant::now();
+        let connection = Box::pin(async {
+            yield_now().await;
+            assert_eq!(began.elapsed(), Duration::ZERO);
+            compute(2 * FOR_ALL.burst);
+            yield_now().await;
+            assert_eq!(began.elapsed(), MAX_WAIT);
+        });
+        Scheduler::new(0).run(connection, || false).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_that_wakes_itself_is_polled_again_at_once_but_not_forever() {
+        let polls = Arc::new(AtomicUsize::new(0));
+        let counted = polls.clone();
+        let connection = poll_fn(move |cx| {
+            counted.fetch_add(1, Relaxed);
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        });
+        let running = tokio::spawn(Scheduler::new(1).run(connection, || false));
+        let seen_by_next_task = tokio::spawn(async move { polls.load(Relaxed) });
+        assert!(seen_by_next_task.await.unwrap() > 1);
+        running.abort();
+    }
+
     #[tokio::test(start_paused = true)]
     async fn without_a_free_permit_a_connection_is_delayed_only_while_it_is_new_or_busy() {
-        let scheduler = Scheduler { permits: Arc::new(Semaphore::new(0)) };
-        let rest = Duration::from_secs(1);
         let began = Instant::now();
+        let scheduler = overloaded();
+        let rest = FOR_ONE.rest;
         let connection = Box::pin(async {
             assert_eq!(began.elapsed(), MAX_WAIT);
             sleep(rest).await;
             assert_eq!(began.elapsed(), MAX_WAIT + rest);
-            compute(2 * MAX_USAGE);
+            compute(2 * rest / FOR_ONE.divisor);
             yield_now().await;
             assert_eq!(began.elapsed(), 2 * MAX_WAIT + rest);
             sleep(rest).await;
@@ -155,7 +246,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_evicted_connection_needs_no_permit() {
-        let scheduler = Scheduler { permits: Arc::new(Semaphore::new(0)) };
+        let scheduler = overloaded();
         let began = Instant::now();
         scheduler.run(std::future::ready(()), || true).await;
         assert_eq!(began.elapsed(), Duration::ZERO);

@@ -3,13 +3,11 @@
 //! h2 decodes frames for as long as the socket has bytes, and flow control does not apply to
 //! headers. Tokio interrupts it only after 128 reads, which can be 2 MiB of tiny header fields.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::task::yield_now;
 use tokio::time::Instant;
 
 const DURATION: Duration = Duration::from_micros(250);
@@ -24,10 +22,14 @@ impl TimeSlice {
         *self.0.lock() = Some(Instant::now() + DURATION);
     }
 
-    /// Pending once the slice is over. The task is then woken after the others have run.
+    /// Pending once the slice is over. The connection is woken at once, so that the
+    /// [`Scheduler`](super::scheduler::Scheduler) decides whether it goes on.
     pub(super) fn poll_proceed(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let is_over = self.0.lock().is_some_and(|end| end <= Instant::now());
-        if is_over { pin!(yield_now()).poll(cx) } else { Poll::Ready(()) }
+        if self.0.lock().is_some_and(|end| end <= Instant::now()) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(())
     }
 }
 
