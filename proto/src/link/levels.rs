@@ -35,6 +35,8 @@ impl Levels {
     pub const FILLED_ROLLUPS: u32 = 2;
     /// From this level on, all cores help to add up groups that have the same labels.
     pub const EQUAL_LABELS: u32 = 2;
+    /// From this level on, all cores add up several ranges in one read.
+    pub const SHARED_RANGES: u32 = 2;
     /// From this level on, compaction writes operation sums.
     pub const OPERATION_SUMS: u32 = 2;
     /// From this level on, tenants have views of their span metrics, and more span processing.

@@ -89,7 +89,7 @@ use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
 use self::sharing::HeavyAggregations;
-use self::sums::{NeedsLabelSets, exact_name};
+use self::sums::{NeedsLabelSets, SharedRanges, exact_name};
 pub use self::views::Views;
 use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
@@ -205,6 +205,8 @@ pub struct SpanSeries {
     history: Arc<HistoryCaches>,
     /// See [`SpanSeries::without_old_series`].
     ignores_old_series: bool,
+    /// See [`SpanSeries::sharing_ranges`].
+    shared_ranges: Option<Arc<SharedRanges>>,
     /// The cutover that applies to what this source reads.
     cutover: Cutover,
     /// Whether stored series are left out, because they have the name of a span metric.
@@ -233,6 +235,7 @@ impl SpanSeries {
             held_at: None,
             history: Arc::default(),
             ignores_old_series: false,
+            shared_ranges: None,
             cutover: Cutover::Disabled,
             has_only_spans: false,
             tokens_since_ms: None,
@@ -395,6 +398,11 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
+        if let Some(shared) = &self.shared_ranges
+            && let Some(result) = Box::pin(shared.scan(self, request)).await?
+        {
+            return Ok(result);
+        }
         let selection = request.selection();
         if let Some(cost) = Cost::for_selection(self, &selection) {
             return Box::pin(cost.scan(request)).await;

@@ -1,7 +1,9 @@
 //! The documents that Raft replicates for the rules: compressed protobuf messages, under keys that
 //! begin with a kind and a tenant.
 
+use std::cell::RefCell;
 use std::io;
+use std::io::Read;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +11,9 @@ use prost::Message;
 use thiserror::Error;
 use tributary_metadata::Documents;
 use tributary_model::Tenant;
+use zstd::Decoder;
+use zstd::bulk::Compressor;
+use zstd::zstd_safe::{DCtx, ResetDirective};
 
 pub(crate) type Key = Arc<str>;
 
@@ -86,12 +91,24 @@ impl Kind {
     }
 }
 
+thread_local! {
+    /// Creating a context takes longer than a small document does.
+    static CONTEXTS: RefCell<(Compressor<'static>, DCtx<'static>)> =
+        RefCell::new((Compressor::new(1).expect("there is memory"), DCtx::create()));
+}
+
 pub(crate) fn pack(content: &impl Document) -> Bytes {
     let encoded = content.to_message().encode_to_vec();
-    zstd::bulk::compress(&encoded, 1).expect("there is memory").into()
+    let packed = CONTEXTS.with_borrow_mut(|(context, _)| context.compress(&encoded));
+    packed.expect("there is memory").into()
 }
 
 pub(crate) fn unpack<T: Document>(document: &[u8]) -> Result<T, DocumentError> {
-    let encoded = zstd::decode_all(document)?;
+    let mut encoded = Vec::new();
+    CONTEXTS.with_borrow_mut(|(_, context)| {
+        // The last document may have been damaged.
+        context.reset(ResetDirective::SessionOnly).expect("a session can always be reset");
+        Decoder::with_context(document, context).read_to_end(&mut encoded)
+    })?;
     Ok(T::from_message(T::Message::decode(&*encoded)?))
 }

@@ -42,6 +42,12 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Reading the watermarks costs more with each edge, so a reading is then used for longer.
 const FRESHNESS_LIFETIME_PER_EDGE: Duration = Duration::from_millis(5);
 const MAX_FRESHNESS_LIFETIME: Duration = Duration::from_secs(2);
+/// How long results wait for those of others, for each rule group beyond a few.
+const LINGER_PER_GROUP: Duration = Duration::from_micros(500);
+const FEW_GROUPS: u32 = 30;
+/// They wait for at most their interval divided by this, and at most [`MAX_LINGER`].
+const INTERVAL_PER_LINGER: u32 = 100;
+const MAX_LINGER: Duration = Duration::from_millis(500);
 
 pub(super) struct Context {
     pub(super) rules: Arc<Rules>,
@@ -139,6 +145,15 @@ impl Context {
 
     pub(super) fn now_ms(&self) -> i64 {
         self.rules.clock.now_ms()
+    }
+
+    /// How long the results of work with this interval wait, so that those of many rule groups share
+    /// their Raft entries.
+    pub(super) fn linger(&self, interval_ms: i64) -> Duration {
+        let groups = self.positions.lock().len() as u32;
+        let interval = Duration::from_millis(interval_ms.unsigned_abs());
+        let linger = LINGER_PER_GROUP * groups.saturating_sub(FEW_GROUPS);
+        linger.min(interval / INTERVAL_PER_LINGER).min(MAX_LINGER)
     }
 
     /// One reading serves all tasks for a moment, since it may have to ask other cores.

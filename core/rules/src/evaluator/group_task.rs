@@ -270,7 +270,11 @@ impl GroupTask {
         let mut states = std::mem::take(&mut self.unsaved);
         states.insert(self.scheduled.key.clone(), Some(self.packed_state()));
         let span = debug_span!(target: "tributary::rules", "save_state");
-        self.context.role.save(states).instrument(span).await
+        self.context.role.save_soon(states, self.linger()).instrument(span).await
+    }
+
+    fn linger(&self) -> Duration {
+        self.context.linger(self.scheduled.group.interval_ms)
     }
 
     fn notify(&mut self) {
@@ -384,8 +388,13 @@ impl GroupTask {
         let mut querier = context.querier(&scheduled, absent, self.origin());
         let (recent, are_complete) = self.recent_results(time_ms);
         querier.recent = recent;
-        if scheduled.file == SLO_FILE && are_complete && !has_failed {
-            querier.is_in_memory = slo::is_recorded;
+        if scheduled.file == SLO_FILE {
+            let spans = (&scheduled.tenant, &context.rules.options.naming);
+            querier.stored =
+                querier.stored.map(|all| slo::sharing_windows(all, spans, &group.name, time_ms));
+            if are_complete && !has_failed {
+                querier.is_in_memory = slo::is_recorded;
+            }
         }
         let external = &context.rules.options.external;
         let healing = context.rules.healing(&scheduled.tenant);
@@ -434,9 +443,9 @@ impl GroupTask {
     /// Stores the samples of a run. If the shards do not accept them, alerting continues anyway.
     async fn store(&mut self, first_ms: i64, last_ms: i64) -> Result<(), Deposed> {
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
-        if let Err(error) =
-            self.context.role.store(tenant, self.results.iter(), first_ms - 1).await?
-        {
+        let stored =
+            self.context.role.store(tenant, self.results.iter(), first_ms - 1, self.linger());
+        if let Err(error) = stored.await? {
             if self.evaluation.state.rules.values().all(|rule| rule.error.is_none())
                 && !self.lacks_shards
             {

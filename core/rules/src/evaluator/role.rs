@@ -1,18 +1,20 @@
 //! Fencing token: everything that the evaluator changes carries the epoch of its role, and is
 //! rejected once another core has a higher one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tributary_metadata::{DocumentChanges, Evaluator, MetadataCommand, RuleChange};
 use tributary_model::{
-    Labels, Limit, LimitExceeded, Point, RequestSamplesBuilder, SeriesId, Tenant,
+    Labels, Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SeriesId, Tenant,
 };
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_raft::Cluster;
@@ -25,6 +27,8 @@ use crate::evaluation::Points;
 const LEASE: Duration = Duration::from_millis(500);
 /// The size of one entry of states, in bytes.
 const ENTRY_BYTES: usize = 512 << 10;
+/// The samples of a rule group are written at once if they have more bytes than this.
+const GATHERED_BYTES: usize = 64 << 10;
 
 #[derive(Clone)]
 pub(super) struct Role(Arc<Shared>);
@@ -38,7 +42,14 @@ struct Shared {
     /// States that wait for the next entry, which is proposed by the task that has `proposing`.
     unsaved: Mutex<DocumentChanges>,
     proposing: tokio::sync::Mutex<()>,
+    /// Samples that wait for those of other rule groups, and the writes that will have them.
+    gathered: Mutex<Option<(Vec<RequestSamples>, SharedFuture<Writes>)>>,
 }
+
+/// Any of the tasks that wait for such a future drives it, so each of them may be cancelled.
+type SharedFuture<T> = futures::future::Shared<BoxFuture<'static, T>>;
+/// The writes to each shard.
+type Writes = Arc<BTreeMap<u16, Vec<SharedFuture<Result<Ack, ProposeError>>>>>;
 
 /// Tells whether a role still lasts. The tests of the queues for Alertmanagers replace it.
 #[async_trait]
@@ -82,6 +93,7 @@ impl Role {
             confirmed: Default::default(),
             unsaved: Default::default(),
             proposing: Default::default(),
+            gathered: Default::default(),
         })))
     }
 
@@ -91,8 +103,20 @@ impl Role {
 
     /// Saves states, together with those of other tasks.
     pub(super) async fn save(&self, states: DocumentChanges) -> Result<(), Deposed> {
+        self.save_soon(states, Duration::ZERO).await
+    }
+
+    /// Saves states after waiting for those of other tasks.
+    pub(super) async fn save_soon(
+        &self,
+        states: DocumentChanges,
+        linger: Duration,
+    ) -> Result<(), Deposed> {
         let keys = Vec::from_iter(states.keys().cloned());
         self.0.unsaved.lock().extend(states);
+        if !linger.is_zero() {
+            sleep(linger).await;
+        }
         let _turn = self.0.proposing.lock().await;
         while keys.iter().any(|key| self.0.unsaved.lock().contains_key(key)) {
             let mut entry = DocumentChanges::new();
@@ -117,12 +141,14 @@ impl Role {
             .await;
     }
 
-    /// Stores samples. After an error, some may be stored.
+    /// Stores samples. After an error, some may be stored. A few samples wait up to `linger` for
+    /// those of other tasks, so that each shard gets one batch for all of them.
     pub(super) async fn store<'a>(
         &self,
         tenant: &Tenant,
         series: impl Iterator<Item = (&'a Labels, &'a Points)>,
         after_ms: i64,
+        linger: Duration,
     ) -> Result<Result<(), WriteError>, Deposed> {
         let mut samples = RequestSamplesBuilder::new(tenant);
         let shards = self.0.cluster.store().shards();
@@ -138,12 +164,42 @@ impl Role {
             };
             refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
         }
-        let batches = samples.finish().batches(shards);
-        let writes = batches.into_iter().flat_map(|(shard, payloads)| {
-            payloads.into_iter().map(move |payload| (shard, RuleWrite::Samples(payload.into())))
-        });
-        let written = self.write(Vec::from_iter(writes).into_iter()).await?;
+        let samples = samples.finish();
+        let own_shards = BTreeSet::from_iter(samples.rows().map(|row| row.id.shard(shards)));
+        let writes = if linger.is_zero() || samples.is_empty() || samples.bytes() > GATHERED_BYTES {
+            self.writes(&[samples])
+        } else {
+            self.gather(samples, linger).await
+        };
+        let own_writes = own_shards.iter().flat_map(|shard| writes[shard].iter().cloned());
+        let written = self.outcome(join_all(Vec::from_iter(own_writes)).await)?;
         Ok(written.and(refused.map_err(WriteError::TooLarge)))
+    }
+
+    /// Adds samples to the next shared writes. The first to do so decides when these begin.
+    fn gather(&self, samples: RequestSamples, linger: Duration) -> SharedFuture<Writes> {
+        let mut gathered = self.0.gathered.lock();
+        let (all, writes) = gathered.get_or_insert_with(|| {
+            // The role has this future, which must not keep it alive.
+            let role = Arc::downgrade(&self.0);
+            let writes = sleep(linger).map(move |()| {
+                let role = Role(role.upgrade().expect("the task that polls this has the role"));
+                let (all, _) = role.0.gathered.lock().take().expect("only this takes them");
+                role.writes(&all)
+            });
+            (Vec::new(), writes.boxed().shared())
+        });
+        all.push(samples);
+        writes.clone()
+    }
+
+    fn writes(&self, samples: &[RequestSamples]) -> Writes {
+        let batches = RequestSamples::batches(samples, self.0.cluster.store().shards());
+        let to_shard = |(shard, payloads): (u16, Vec<Vec<u8>>)| {
+            let writes = payloads.into_iter().map(|payload| RuleWrite::Samples(payload.into()));
+            (shard, writes.map(|write| self.write_one(shard, write).boxed().shared()).collect())
+        };
+        Arc::new(batches.into_iter().map(to_shard).collect())
     }
 
     /// Deletes the samples of some series in a range of time.
@@ -177,17 +233,32 @@ impl Role {
         &self,
         writes: impl Iterator<Item = (u16, RuleWrite)>,
     ) -> Result<Result<(), WriteError>, Deposed> {
-        let store = self.0.cluster.store();
-        let epoch = self.0.evaluator.epoch;
-        let propose = |(shard, write)| async move {
-            let command = ShardCommand::FromEvaluator { epoch, write };
+        let writes = writes.map(|(shard, write)| self.write_one(shard, write));
+        self.outcome(join_all(Vec::from_iter(writes)).await)
+    }
+
+    fn write_one(
+        &self,
+        shard: u16,
+        write: RuleWrite,
+    ) -> impl Future<Output = Result<Ack, ProposeError>> + use<> {
+        let cluster = self.0.cluster.clone();
+        let command = ShardCommand::FromEvaluator { epoch: self.0.evaluator.epoch, write };
+        async move {
+            let store = cluster.store();
             // The first attempt may have timed out only because this process was paused.
             match store.propose(ShardId(shard), command.clone()).await {
                 Err(error) if error.is_retryable() => store.propose(ShardId(shard), command).await,
                 answer => answer,
             }
-        };
-        let answers = join_all(Vec::from_iter(writes.map(propose))).await;
+        }
+    }
+
+    /// Ends the role if a shard knows a later one.
+    fn outcome(
+        &self,
+        answers: Vec<Result<Ack, ProposeError>>,
+    ) -> Result<Result<(), WriteError>, Deposed> {
         if answers.contains(&Ok(Ack::ProducerClosed)) {
             self.end();
             return Err(Deposed);

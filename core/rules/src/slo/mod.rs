@@ -15,7 +15,9 @@ use thiserror::Error;
 use tributary_runtime::DAY_MS;
 
 pub use self::budget::{Budget, PERIOD_MS, budgets};
-pub(crate) use self::rules::{SILENT_GROUP, THRESHOLD_METRIC, is_recorded, rule_file};
+pub(crate) use self::rules::{
+    SILENT_GROUP, THRESHOLD_METRIC, is_recorded, rule_file, sharing_windows,
+};
 pub(crate) use self::thresholds::{Thresholds, derive_thresholds};
 use crate::definition::{YamlError, read_yaml};
 use crate::duration::{DurationError, parse_duration};

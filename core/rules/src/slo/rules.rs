@@ -2,10 +2,16 @@
 //! the alerts of Google's SRE workbook.
 
 use serde_json::{Value, json};
-use tributary_model::{Family, Metric, NESTED, Naming};
+use tributary_model::{Family, Metric, NESTED, Naming, Tenant};
+use tributary_query::Steps;
+use tributary_query::source::{
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction,
+};
+use tributary_query::span_series::SpanSeries;
+use tributary_store::{MatchOp, Matcher};
 
 use super::{FAILED, Objective, Objectives, ServiceTargets, nanoseconds};
-use crate::duration::format_duration;
+use crate::duration::{format_duration, parse_duration};
 
 /// The rule group of the alerts that send no notifications.
 pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
@@ -68,6 +74,31 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
     );
     serde_saphyr::to_string(&json!({ "groups": Vec::from_iter(groups) }))
         .expect("text can be encoded")
+}
+
+/// Returns a source that reads the requests for all windows of a rule group at once.
+pub(crate) fn sharing_windows(
+    source: SpanSeries,
+    (tenant, naming): (&Tenant, &Naming),
+    group: &str,
+    time_ms: i64,
+) -> SpanSeries {
+    let Some((.., windows)) = WINDOWS.iter().find(|(name, ..)| *name == group) else {
+        return source;
+    };
+    let ranges_ms = windows.iter().map(|window| parse_duration(window).expect("it is valid"));
+    let mut labels = vec![naming.service.clone(), naming.status.clone()];
+    labels.sort();
+    let request = AggregateRequest {
+        tenant: tenant.clone(),
+        matchers: vec![Matcher::new(NESTED, MatchOp::Equal, "").expect("it is no pattern")],
+        steps: Steps { start: time_ms, end: time_ms, step: 1 },
+        offset: 0,
+        function: SampleFunction::Increase { range_ms: 0 },
+        aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(labels) }),
+        only_complete: true,
+    };
+    source.sharing_ranges(request, ranges_ms.collect())
 }
 
 /// Whether the rules of the objectives record this metric. They read only its latest samples.

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use tributary_metadata::{MetadataCommand, RuleChange};
 use tributary_model::{
-    DeltaSet, Labels, Naming, NativeHistogram, RequestSamplesBuilder, SampleValue, Tenant,
+    DeltaSet, Labels, Naming, NativeHistogram, RequestSamples, RequestSamplesBuilder, SampleValue,
+    Tenant,
 };
 use tributary_proto::{Ack, ShardId};
 use tributary_query::report::{Requester, SlowQueries};
@@ -73,6 +74,46 @@ async fn slow_query_of_a_rule_names_its_group_and_its_outcome() {
     assert_eq!(of("1").description.requester, Requester::Evaluator);
     assert_eq!(of("1").description.end_ms, Some(START_MS + 20_000));
     assert_eq!([of("1").outcome, of(fails).outcome], ["success", "execution"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_rule_groups_that_write_together_store_all_their_results() {
+    let group = |n| {
+        format!(
+            "{{ name: g{n}, interval: 10s, rules: [{{ record: r{n}, expr: '{ELAPSED} + {n}' }}] }}"
+        )
+    };
+    let copy = "{ name: copy, interval: 10s, rules: [{ record: copy, expr: r7 }] }";
+    let world =
+        World::with(&format!("{copy}, {}", Vec::from_iter((0..100).map(group)).join(", "))).await;
+    world.until(39).await;
+    let from = |n| Vec::from_iter(every_ten_seconds(0, 30).map(|at| (at, Some((at + n) as f64))));
+    for n in 0..100 {
+        assert_eq!(world.samples(&format!("r{n}")).await, from(n));
+    }
+    assert_eq!(
+        world.samples("copy").await,
+        from(7),
+        "a rule group waits for the one that it reads"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_windows_of_objectives_read_the_spans_once() {
+    let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
+    let options = Options { slow_queries: slow_queries.clone(), ..Options::default() };
+    let mut world = World::with_options("", options).await;
+    let tenant = Tenant::default();
+    let objectives = "within: 1s".into();
+    world.core.rules.apply_objectives(&tenant, Author::Operator, objectives).await.unwrap();
+    let at = |end_s| Spans { service: "cart", end_s, fast: 60, slow: 5, failed: 20 };
+    world.deliver(1, [at(-900), at(0)], 100).await;
+    world.until(70).await;
+    let mut queries = slow_queries.latest(&tenant, 0);
+    queries.retain(|query| query.description.end_ms == Some(START_MS + 60_000));
+    queries.retain(|query| query.description.origin.contains("short windows"));
+    let readers = queries.iter().filter(|query| query.report.counts.windows > 0);
+    assert_eq!(readers.count(), 1, "{queries:#?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -163,7 +204,7 @@ async fn a_recorded_histogram_that_is_too_large_costs_only_itself() {
     }
     let store = world.core.cluster.store();
     let epoch = world.core.cluster.rule_states().evaluator.epoch;
-    for (shard, payloads) in samples.finish().batches(store.shards()) {
+    for (shard, payloads) in RequestSamples::batches(&[samples.finish()], store.shards()) {
         for payload in payloads {
             let write = RuleWrite::Samples(payload.into());
             let command = ShardCommand::FromEvaluator { epoch, write };

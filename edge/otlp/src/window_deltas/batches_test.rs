@@ -83,9 +83,7 @@ proptest! {
             all.push(samples);
         }
         let expected: std::collections::BTreeMap<_, _> = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, vec![part.encode()])).collect();
-        if let [only] = &all[..] {
-            prop_assert_eq!(&only.batches(3), &expected);
-        }
+        prop_assert_eq!(&RequestSamples::batches(&all, 3), &expected);
         let rows = Vec::from_iter(all.iter().flat_map(RequestSamples::rows));
         prop_assert_eq!(WindowDeltas::default().batches(&rows, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
     }

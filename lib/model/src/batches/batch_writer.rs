@@ -280,16 +280,18 @@ impl List {
 }
 
 impl RequestSamples {
-    /// Encodes the samples as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards without
-    /// samples are absent.
-    pub fn batches(&self, shards: u16) -> BTreeMap<u16, Vec<Vec<u8>>> {
-        let rows = Vec::from_iter(self.rows());
+    /// Encodes the samples of some requests as batches of about [`BATCH_TARGET_BYTES`], by shard.
+    /// Shards without samples are absent.
+    pub fn batches(requests: &[Self], shards: u16) -> BTreeMap<u16, Vec<Vec<u8>>> {
+        let rows = Vec::from_iter(requests.iter().flat_map(Self::rows));
         let mut rows = Vec::from_iter(&rows);
-        rows.sort_by_key(|row| (row.id.shard(shards), row.id));
+        rows.sort_by_key(|row| (row.id.shard(shards), row.tenant, row.id));
         let write = |rows: &[&SampleRow<'_>]| {
             let mut writer = BatchWriter::new(usize::MAX);
-            writer.begin_tenant(self.tenant());
-            writer.add_series(rows);
+            for of_tenant in rows.chunk_by(|a, b| a.tenant == b.tenant) {
+                writer.begin_tenant(of_tenant[0].tenant);
+                writer.add_series(of_tenant);
+            }
             (rows[0].id.shard(shards), writer.finish())
         };
         rows.chunk_by(|a, b| a.id.shard(shards) == b.id.shard(shards)).map(write).collect()

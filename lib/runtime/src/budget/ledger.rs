@@ -11,6 +11,9 @@ pub(super) struct Ledger<K, W> {
     free: usize,
     /// The number of requests in all queues.
     waiting: usize,
+    /// The smallest amount that has ever been waited for. While less is free, the tenants need not
+    /// be searched.
+    least_amount: usize,
     /// A logical clock that advances whenever something is taken or freed.
     clock: u64,
     /// The tenants that hold or wait for something.
@@ -36,7 +39,8 @@ struct Account<W> {
 impl<K: Ord + Clone, W> Ledger<K, W> {
     pub(super) fn new(capacity: usize, metrics: Arc<BudgetMetrics>) -> Self {
         metrics.capacity.add(capacity as u64);
-        Ledger { free: capacity, waiting: 0, clock: 0, accounts: BTreeMap::new(), metrics }
+        let accounts = BTreeMap::new();
+        Ledger { free: capacity, waiting: 0, least_amount: usize::MAX, clock: 0, accounts, metrics }
     }
 
     pub(super) fn free(&self) -> usize {
@@ -70,11 +74,11 @@ impl<K: Ord + Clone, W> Ledger<K, W> {
     }
 
     pub(super) fn push_front(&mut self, tenant: &K, request: Request<W>) {
-        self.queue_for_one_more(tenant, request.share).push_front(request);
+        self.queue_for(tenant, &request).push_front(request);
     }
 
     pub(super) fn push_back(&mut self, tenant: &K, request: Request<W>) {
-        self.queue_for_one_more(tenant, request.share).push_back(request);
+        self.queue_for(tenant, &request).push_back(request);
     }
 
     /// Removes those requests of a tenant whose waiters have given up.
@@ -89,6 +93,9 @@ impl<K: Ord + Clone, W> Ledger<K, W> {
 
     /// Takes the amount of the request that comes next, and returns that request if it fits.
     pub(super) fn serve_next(&mut self) -> Option<(K, Request<W>)> {
+        if self.free < self.least_amount {
+            return None;
+        }
         let tenant = self.next_tenant()?.clone();
         let queue = &mut self.accounts.get_mut(&tenant)?.queue;
         if queue.front()?.amount > self.free {
@@ -132,11 +139,12 @@ impl<K: Ord + Clone, W> Ledger<K, W> {
         account.served = now;
     }
 
-    fn queue_for_one_more(&mut self, tenant: &K, share: Share) -> &mut VecDeque<Request<W>> {
+    fn queue_for(&mut self, tenant: &K, request: &Request<W>) -> &mut VecDeque<Request<W>> {
+        self.least_amount = self.least_amount.min(request.amount);
         self.waiting += 1;
         self.metrics.waiting.add(1);
         let account = self.open(tenant);
-        account.share = share;
+        account.share = request.share;
         &mut account.queue
     }
 

@@ -17,6 +17,7 @@ mod quantiles;
 mod question;
 mod rates;
 mod samples;
+mod shared_ranges;
 mod views;
 
 use std::collections::BTreeMap;

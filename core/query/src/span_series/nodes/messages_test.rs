@@ -68,6 +68,7 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
         },
         target: Target::OtlpDeltas,
         content: Content::FineBuckets,
+        shorter_ranges_ms: Vec::new(),
         origin: Origin::Aggregates(deletes()),
     }
 }
@@ -171,6 +172,23 @@ fn invalid_requests_are_refused() {
     assert!(is_refused(|request| request.offset_ms = i64::MIN));
     assert!(is_refused(|request| request.read.as_mut().unwrap().naming = None));
     assert!(is_refused(|request| request.read.as_mut().unwrap().matchers[2].value = "(".into()));
+}
+
+#[test]
+fn shorter_ranges_need_one_step_and_descending_lengths() {
+    let is_accepted = |end, shorter_ranges_ms: &[i64]| {
+        let mut request = aggregate(SampleFunction::Rate { range_ms: 300 }, None);
+        request.aggregate.steps = Steps { start: 0, end, step: 10 };
+        request.shorter_ranges_ms = shorter_ranges_ms.into();
+        let received = SumsRequest::try_from(proto::SumsRequest::from(request));
+        received.is_ok_and(|request| request.shorter_ranges_ms == shorter_ranges_ms)
+    };
+    assert!(is_accepted(0, &[20, 10]));
+    assert!(!is_accepted(10, &[20, 10]));
+    let too_many = Vec::from_iter((0..100).rev());
+    for invalid in [&[10, 20][..], &[300], &[10, -1], &too_many] {
+        assert!(!is_accepted(0, invalid), "{invalid:?}");
+    }
 }
 
 #[test]

@@ -19,6 +19,8 @@ use crate::steps::{MAX_TIME_MS, Steps};
 
 /// More steps than any node permits.
 const MAX_STEPS: usize = 1 << 24;
+/// More ranges than any node reads together.
+const MAX_SHORTER_RANGES: usize = 64;
 
 impl From<ReadRequest> for proto::ReadRequest {
     fn from(request: ReadRequest) -> Self {
@@ -88,7 +90,7 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
 
 impl From<SumsRequest> for proto::SumsRequest {
     fn from(request: SumsRequest) -> Self {
-        let SumsRequest { aggregate, reading, cutoffs, target, content, origin } = request;
+        let SumsRequest { aggregate, reading, cutoffs, target, content, origin, .. } = request;
         let AggregateRequest { tenant, matchers, steps, .. } = aggregate;
         let selection = Selection { tenant, matchers, start: steps.start, end: steps.end };
         let function = match aggregate.function {
@@ -123,6 +125,7 @@ impl From<SumsRequest> for proto::SumsRequest {
             content: content.into(),
             reads_aggregates,
             deletes: deletes.into_iter().map(write_delete).collect(),
+            shorter_ranges_ms: request.shorter_ranges_ms,
         }
     }
 }
@@ -157,6 +160,8 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
         let ReadRequest { selection, reading } =
             request.read.ok_or(Bad("selection"))?.try_into()?;
         let steps = read_steps(&selection, request.step_ms)?;
+        let shorter_ranges_ms = request.shorter_ranges_ms;
+        check_shorter_ranges(&shorter_ranges_ms, function, steps)?;
         let aggregate = AggregateRequest {
             tenant: selection.tenant,
             matchers: selection.matchers,
@@ -167,8 +172,25 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
             only_complete: request.only_complete,
         };
         let cutoffs = read_cutoffs(request.cutoffs)?;
-        Ok(SumsRequest { aggregate, reading, cutoffs, target, content, origin })
+        Ok(SumsRequest { aggregate, reading, cutoffs, target, content, origin, shorter_ranges_ms })
     }
+}
+
+fn check_shorter_ranges(
+    ranges_ms: &[i64],
+    function: SampleFunction,
+    steps: Steps,
+) -> Result<(), DecodeError> {
+    let Some((longest_ms, shortest_ms)) = ranges_ms.first().zip(ranges_ms.last()) else {
+        return Ok(());
+    };
+    let is_valid = steps.count() == 1
+        && !function.is_latest()
+        && ranges_ms.len() <= MAX_SHORTER_RANGES
+        && ranges_ms.is_sorted_by(|a, b| a > b)
+        && *longest_ms < function.range_ms()
+        && *shortest_ms >= 0;
+    if is_valid { Ok(()) } else { Err(Bad("shorter ranges")) }
 }
 
 pub(super) fn check_range(range_ms: i64, offset_ms: i64) -> Result<(), DecodeError> {

@@ -32,6 +32,9 @@ use crate::span_series::{Options, store_error, task};
 
 /// The memory for both ends of a step's range and for their cuts, for one width of windows.
 const STEP_BYTES: usize = 4 * size_of::<TimeMs>();
+/// The limits of a small read. A service has its groups in four shards.
+const FEW_SHARDS: usize = 12;
+const FEW_STEPS: usize = 16;
 
 /// Makes the result of an output that has values.
 pub(super) type Finish<T> = Arc<dyn Fn(&Labels, &OutputSums, &mut Table) -> T + Send + Sync>;
@@ -101,6 +104,11 @@ impl Job {
         self.needed.range
     }
 
+    /// Whether the read probably takes less time than waking another thread for it.
+    pub(super) fn is_small(&self) -> bool {
+        self.views.len() <= FEW_SHARDS && self.table.steps <= FEW_STEPS
+    }
+
     /// Whether deletes make the request read label sets besides the aggregates.
     pub(super) fn has_deletes(&self) -> bool {
         self.periods().touched_time().is_some()
@@ -116,7 +124,8 @@ impl Job {
             return Ok(all);
         }
         let workload = Workload::new(&self.options, self.table.output_bytes());
-        let (labels, members) = self.find_members(workload.tasks).await?;
+        let finders = if self.is_small() { 1 } else { workload.tasks };
+        let (labels, members) = self.find_members(finders).await?;
         let labels = Arc::new(labels);
         let job = Arc::clone(self);
         let read = move |unit| job.clone().read_unit(unit, labels.clone(), finish.clone());

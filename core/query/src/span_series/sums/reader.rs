@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::try_join;
+use futures::{FutureExt, TryFutureExt};
 use tracing::debug;
 use tributary_model::{Duration, Labels};
 use tributary_store::{RetentionCutoffs, View};
@@ -26,6 +27,8 @@ pub(in crate::span_series) struct SumsReader<'a> {
     pub(super) findings: Findings,
     /// If only these outputs are needed.
     pub(super) top_k: Option<TopK>,
+    /// See [`SumsRequest::shorter_ranges_ms`].
+    pub(super) shorter_ranges_ms: Vec<TimeMs>,
     selection: Selection,
     range_ms: TimeMs,
     shards: OpenShards,
@@ -52,6 +55,7 @@ impl<'a> SumsReader<'a> {
             reading: source.reading(&shards, &request.tenant, shards.complete_to),
             findings: Findings::default(),
             top_k: None,
+            shorter_ranges_ms: Vec::new(),
             range_ms: request.function.range_ms(),
             cutoffs: shards.cutoffs(&selection),
             selection,
@@ -73,6 +77,7 @@ impl<'a> SumsReader<'a> {
             target,
             content,
             origin: Origin::LabelSets,
+            shorter_ranges_ms: self.shorter_ranges_ms.clone(),
         };
         let reason = match doubtful_labels(&request) {
             Err(reason) => reason,
@@ -109,6 +114,11 @@ impl<'a> SumsReader<'a> {
         Ok(outputs)
     }
 
+    /// Whether other cores read some of the shards.
+    pub(super) fn has_other_cores(&self) -> bool {
+        !self.shards.parts.is_empty()
+    }
+
     /// The warnings and the infos about all that was read.
     pub(in crate::span_series) fn into_notes(self) -> (Vec<String>, Vec<String>) {
         let mut infos = Vec::new();
@@ -141,9 +151,15 @@ impl<'a> SumsReader<'a> {
         let parts = &self.shards.parts;
         let finish_here = parts.is_empty().then(|| Arc::clone(finish));
         let of_others = self.source.sums_of_others(parts, job.request());
-        // On a task of its own, the read goes on while the caller computes something else.
+        let options = &self.source.options;
         let own = Arc::clone(job);
-        let own = task::spawn(&self.source.options, async move { own.read(finish_here).await });
+        let own = async move { own.read(finish_here).await };
+        // On a task of its own, the read goes on while the caller computes something else.
+        let own = if job.is_small() {
+            options.memory.watch(own).err_into().boxed()
+        } else {
+            task::spawn(options, own).boxed()
+        };
         let (own, of_others) = try_join(async { own.await? }, of_others).await?;
         let Sums { mut finished, mut partial } = own;
         for answer in of_others {

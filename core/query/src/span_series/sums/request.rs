@@ -6,7 +6,7 @@ use tributary_store::{MatchOp, RetentionCutoffs};
 
 use super::deleted::DeletedServices;
 use crate::eval::KeyOf;
-use crate::source::AggregateRequest;
+use crate::source::{AggregateRequest, TimeMs};
 use crate::span_series::reading::Reading;
 
 #[derive(Clone, Debug)]
@@ -18,6 +18,9 @@ pub(in crate::span_series) struct SumsRequest {
     pub(in crate::span_series) target: Target,
     pub(in crate::span_series) content: Content,
     pub(in crate::span_series) origin: Origin,
+    /// Further ranges that end at the only evaluation time, each shorter than the one before. They
+    /// are added up like further steps.
+    pub(in crate::span_series) shorter_ranges_ms: Vec<TimeMs>,
 }
 
 /// The kind of groups that a request reads, as far as its matchers select them.
@@ -49,6 +52,17 @@ pub(in crate::span_series) enum Origin {
 }
 
 impl SumsRequest {
+    /// The evaluation time and the length of the range of each step.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = (TimeMs, TimeMs)> {
+        let AggregateRequest { steps, function, .. } = &self.aggregate;
+        let shorter = self.shorter_ranges_ms.iter().map(|range_ms| (steps.start, *range_ms));
+        steps.iter().map(|time| (time, function.range_ms())).chain(shorter)
+    }
+
+    pub(super) fn steps(&self) -> usize {
+        self.aggregate.steps.count() + self.shorter_ranges_ms.len()
+    }
+
     /// The family and the metric of [`Target::Named`].
     pub(super) fn named(&self) -> Option<(Family, Metric)> {
         if self.target != Target::Named {

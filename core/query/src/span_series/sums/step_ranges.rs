@@ -19,46 +19,45 @@ pub(super) struct StepRanges {
     lengths: Vec<TimeMs>,
     /// Whether some range has no boundary: see `Reading::fills_rollups`.
     has_empty_ranges: bool,
-    /// Whether some range is shorter than its last window.
-    has_wider_windows: bool,
+    /// The length that was asked for at each step, if some range is shorter than its last window.
+    /// Otherwise it is empty.
+    requested_ms: Vec<TimeMs>,
 }
 
 /// How many times are compared one by one before a binary search.
 const NEAR: usize = 4;
 
 impl StepRanges {
+    /// `steps` has the evaluation time and the length of each range.
     pub(super) fn of(
         request: &AggregateRequest,
+        steps: impl Iterator<Item = (TimeMs, TimeMs)>,
         complete_to: Option<TimeMs>,
         boundaries: Boundaries,
         fills_rollups: bool,
     ) -> Self {
         let function = request.function;
         let complete_to = request.only_complete.then_some(complete_to.unwrap_or(TimeMs::MIN));
-        let range = |time: TimeMs| {
+        let mut has_wider_windows = false;
+        let range = |(time, range_ms): (TimeMs, TimeMs)| {
             let end = Samples::as_of(complete_to, time - request.offset);
             let last = boundaries.at_or_before(end);
             let width_ms = boundaries.width_at(last);
-            if function.range_ms() < width_ms && (fills_rollups || !function.is_latest()) {
-                (last - width_ms, last)
+            has_wider_windows |= range_ms < width_ms;
+            if range_ms < width_ms && (fills_rollups || !function.is_latest()) {
+                (last - width_ms, last, range_ms)
             } else {
-                (boundaries.at_or_before(end - function.range_ms()), last)
+                (boundaries.at_or_before(end - range_ms), last, range_ms)
             }
         };
-        let (firsts, lasts): (Vec<_>, Vec<_>) = request.steps.iter().map(range).unzip();
-        let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
-        let is_wider = |last: &TimeMs| function.range_ms() < boundaries.width_at(*last);
-        let has_wider_windows = !function.is_latest() && lasts.iter().any(is_wider);
-        let lengths = firsts.iter().zip(&lasts).map(|(first, last)| last - first).collect();
-        StepRanges {
-            boundaries,
-            function,
-            firsts,
-            lasts,
-            lengths,
-            has_empty_ranges,
-            has_wider_windows,
+        let (firsts, lasts, mut requested_ms): (Vec<_>, Vec<_>, Vec<_>) =
+            steps.map(range).collect();
+        if !has_wider_windows || function.is_latest() {
+            requested_ms = Vec::new();
         }
+        let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
+        let lengths = firsts.iter().zip(&lasts).map(|(first, last)| last - first).collect();
+        StepRanges { boundaries, function, firsts, lasts, lengths, has_empty_ranges, requested_ms }
     }
 
     /// Takes the windows up to a time out of all ranges. Rates are still those of the whole ranges.
@@ -103,22 +102,26 @@ impl StepRanges {
     /// The width of a step's last window, if the range is shorter than that.
     #[inline]
     pub(super) fn wider_window_ms(&self, step: usize) -> Option<TimeMs> {
-        let width_ms =
-            self.has_wider_windows.then(|| self.boundaries.width_at(self.lasts[step]))?;
-        (self.function.range_ms() < width_ms).then_some(width_ms)
+        let range_ms = *self.requested_ms.get(step)?;
+        let width_ms = self.boundaries.width_at(self.lasts[step]);
+        (range_ms < width_ms).then_some(width_ms)
     }
 
     /// The value of the function at a step whose windows add up to `sum`.
     #[inline]
     pub(super) fn value(&self, step: usize, sum: f64) -> f64 {
-        let rate = || sum / seconds(self.lengths[step]);
         match self.function {
-            SampleFunction::Rate { .. } => rate(),
-            SampleFunction::Increase { range_ms } if self.wider_window_ms(step).is_some() => {
-                rate() * seconds(range_ms)
+            SampleFunction::Rate { .. } => self.rate(step, sum),
+            SampleFunction::Increase { .. } if self.wider_window_ms(step).is_some() => {
+                self.rate(step, sum) * seconds(self.requested_ms[step])
             }
             SampleFunction::Increase { .. } | SampleFunction::Latest { .. } => sum,
         }
+    }
+
+    #[inline]
+    pub(super) fn rate(&self, step: usize, sum: f64) -> f64 {
+        sum / seconds(self.lengths[step])
     }
 }
 
@@ -159,7 +162,8 @@ mod tests {
             only_complete: true,
         };
         let boundaries = Boundaries { window_ms: 10_000, cutoffs: Default::default() };
-        StepRanges::of(&request, Some(130_000), boundaries, true)
+        let steps = request.steps.iter().map(|time| (time, function.range_ms()));
+        StepRanges::of(&request, steps, Some(130_000), boundaries, true)
     }
 
     #[test]

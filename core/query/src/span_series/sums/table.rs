@@ -39,7 +39,7 @@ impl Table {
             Content::FineBuckets => Vec::new(),
             Content::Histograms => vec![Metric::Calls, Metric::Seen, sum],
         };
-        let steps = request.aggregate.steps.count();
+        let steps = request.steps();
         Table { request, steps, columns: columns.into(), ranges: Vec::new() }
     }
 
@@ -117,8 +117,13 @@ impl Table {
             let SumsRequest { aggregate, reading, cutoffs, .. } = &*self.request;
             let boundaries = Boundaries { window_ms, cutoffs: *cutoffs };
             let complete_to = reading.complete_to.min(Some(reading.held_at.unwrap_or(TimeMs::MAX)));
-            let mut ranges =
-                StepRanges::of(aggregate, complete_to, boundaries, reading.fills_rollups);
+            let mut ranges = StepRanges::of(
+                aggregate,
+                self.request.ranges(),
+                complete_to,
+                boundaries,
+                reading.fills_rollups,
+            );
             if let Some(time_ms) = reading.first_counted_ms
                 && self.request.has_first_counted_time()
             {
@@ -132,6 +137,20 @@ impl Table {
 
     /// The function's value at each step, for a column that is no classic bucket.
     pub(super) fn column(&mut self, sums: &OutputSums, column: usize) -> Vec<f64> {
+        self.column_as(sums, column, StepRanges::value)
+    }
+
+    /// The rate at each step, whatever the request's function is.
+    pub(super) fn rates(&mut self, sums: &OutputSums, column: usize) -> Vec<f64> {
+        self.column_as(sums, column, StepRanges::rate)
+    }
+
+    fn column_as(
+        &mut self,
+        sums: &OutputSums,
+        column: usize,
+        function: impl Fn(&StepRanges, usize, f64) -> f64,
+    ) -> Vec<f64> {
         let metric = self.columns[column];
         let columns = self.columns.len();
         let units = self.request.reading.naming.units(metric);
@@ -143,7 +162,7 @@ impl Table {
             for ((step, value), difference) in values.iter_mut().enumerate().zip(differences) {
                 integer = integer.wrapping_add(*difference);
                 if integer > 0 {
-                    *value += ranges.value(step, metric.to_float(integer) / units);
+                    *value += function(ranges, step, metric.to_float(integer) / units);
                 }
             }
         }

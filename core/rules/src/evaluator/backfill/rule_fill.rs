@@ -1,5 +1,7 @@
 //! Fills in the chunks of one rule.
 
+use std::time::Duration;
+
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tributary_model::{Labels, METRIC_NAME, SeriesId};
@@ -185,7 +187,7 @@ impl RuleFill<'_> {
         }
         let range = TimeRange { from_ms: chunk.start - 1, to_ms: chunk.end };
         context.role.delete(tenant, &replaced, range, context.now_ms()).await??;
-        Ok(context.role.store(tenant, wanted.iter(), i64::MIN).await??)
+        Ok(context.role.store(tenant, wanted.iter(), i64::MIN, Duration::ZERO).await??)
     }
 
     fn is_shared(&self, series: &Labels) -> bool {

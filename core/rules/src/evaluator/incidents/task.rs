@@ -291,7 +291,13 @@ impl IncidentTask {
             states.insert(Kind::Examination.key(tenant, ""), Some(pack(&progress)));
             self.saved = progress;
         }
-        if states.is_empty() { Ok(()) } else { context.role.save(states).await }
+        if states.is_empty() {
+            return Ok(());
+        }
+        // A task that catches up has further work waiting.
+        let is_current = context.now_ms() - self.saved.examined_ms < 2 * STEP_MS + SETTLE_MS;
+        let linger = if is_current { context.linger(STEP_MS) } else { Duration::ZERO };
+        context.role.save_soon(states, linger).await
     }
 
     fn wants_notifications(&self) -> bool {

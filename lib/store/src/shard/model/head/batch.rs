@@ -25,8 +25,9 @@ use crate::shard::model::ingested_samples::{SamplesByDay, samples_of};
 pub(crate) struct HeadBatch {
     /// Number of entries applied, up to and including this batch.
     until: u64,
-    /// Sorted by tenant.
-    tenants: Vec<(Tenant, TenantBatch)>,
+    /// Sorted by tenant. The parts lie elsewhere, so that a search touches little memory, and a merge
+    /// copies only those that change.
+    tenants: Vec<(Tenant, Arc<TenantBatch>)>,
     bytes: usize,
 }
 
@@ -89,18 +90,18 @@ impl HeadBatch {
         mut wanted: impl for<'p> FnMut(&Tenant, &[u8], &'p [Point]) -> &'p [Point],
     ) -> Result<(Self, usize), InvalidBatch> {
         Limit::BATCH_BYTES.check(payload.len())?;
-        let mut batch = HeadBatch::default();
+        let mut tenants = Vec::<(Tenant, TenantBatch)>::new();
         let mut has_strays = false;
         let mut largest_group = 0;
         // It does not depend on `active_series`, which differs between replicas.
         let mut indexed_bytes = payload.len();
         sections(payload, |section| {
             if let Section::Tenant(tenant) = section {
-                batch.tenants.push((tenant, TenantBatch::default()));
+                tenants.push((tenant, TenantBatch::default()));
                 return Ok(());
             }
             let (tenant, tenant_batch) =
-                batch.tenants.last_mut().expect("a tenant section precedes all others");
+                tenants.last_mut().expect("a tenant section precedes all others");
             match section {
                 Section::Tenant(_) => {}
                 Section::Layout(_, layout) if layout.window_ms() < Layout::MIN_WINDOW_MS => {
@@ -156,35 +157,37 @@ impl HeadBatch {
         if has_strays {
             Err(DecodeError::Bad("batch: it contains groups or series of another shard"))?;
         }
-        for (_, tenant_batch) in &batch.tenants {
+        for (_, tenant_batch) in &tenants {
             indexed_bytes +=
                 tenant_batch.decoded_bytes + tenant_batch.ingested.days().len() * DAY_BYTES;
         }
         Limit::SERIES_BYTES.check(largest_group)?;
         Limit::INDEXED_BYTES.check(indexed_bytes)?;
-        batch.tenants.retain(|(_, tenant_batch)| !tenant_batch.is_empty());
-        batch.tenants.iter_mut().for_each(|(_, tenant_batch)| tenant_batch.shrink());
+        tenants.retain(|(_, tenant_batch)| !tenant_batch.is_empty());
+        tenants.iter_mut().for_each(|(_, tenant_batch)| tenant_batch.shrink());
         // A tenant's references follow the whole set.
-        batch.tenants.sort_by(|(a, _), (b, _)| a.cmp(b));
-        batch.tenants.dedup_by(|(later, references), (tenant, tenant_batch)| {
+        tenants.sort_by(|(a, _), (b, _)| a.cmp(b));
+        tenants.dedup_by(|(later, references), (tenant, tenant_batch)| {
             let is_same = later == tenant;
             if is_same {
                 *tenant_batch = tenant_batch.merged(references);
             }
             is_same
         });
-        batch.measure();
-        Ok((batch, indexed_bytes))
+        Ok((HeadBatch::new(tenants), indexed_bytes))
     }
 
     pub(crate) fn from_exemplars(by_group: ExemplarsByGroup) -> Self {
         let tenant_batch =
             |(tenant, exemplars)| (tenant, TenantBatch { exemplars, ..Default::default() });
-        let mut batch = HeadBatch {
-            tenants: by_group.into_iter().map(tenant_batch).collect(),
-            ..Default::default()
-        };
-        batch.tenants.retain(|(_, tenant_batch)| !tenant_batch.is_empty());
+        HeadBatch::new(by_group.into_iter().map(tenant_batch))
+    }
+
+    /// The parts must be sorted by tenant. Empty ones are left out.
+    fn new(parts: impl IntoIterator<Item = (Tenant, TenantBatch)>) -> Self {
+        let parts = parts.into_iter().filter(|(_, tenant_batch)| !tenant_batch.is_empty());
+        let tenants = parts.map(|(tenant, part)| (tenant, Arc::new(part))).collect();
+        let mut batch = HeadBatch { tenants, ..Default::default() };
         batch.measure();
         batch
     }
@@ -194,7 +197,7 @@ impl HeadBatch {
         let mut tenants = Vec::new();
         for (tenant, mine) in &self.tenants {
             let theirs = later.tenant(tenant);
-            let merged = theirs.map_or_else(|| mine.clone(), |theirs| mine.merged(theirs));
+            let merged = theirs.map_or_else(|| mine.clone(), |theirs| mine.merged(theirs).into());
             tenants.push((tenant.clone(), merged));
         }
         let only_later = later.tenants.iter().filter(|(tenant, _)| self.tenant(tenant).is_none());
@@ -231,7 +234,7 @@ impl HeadBatch {
     }
 
     pub(crate) fn tenants(&self) -> impl Iterator<Item = (&Tenant, &TenantBatch)> {
-        self.tenants.iter().map(|(tenant, tenant_batch)| (tenant, tenant_batch))
+        self.tenants.iter().map(|(tenant, tenant_batch)| (tenant, &**tenant_batch))
     }
 }
 
