@@ -43,6 +43,12 @@ pub enum Compression {
 pub trait Exporter: Send + Sync {
     /// Sends one request, once. It must end within a time limit of its own.
     async fn export(&self, request: &Export) -> Outcome;
+
+    /// Whether the server rejects a request that it cannot read. A broker stores any bytes, and its
+    /// consumers would lose all that was joined with such a request.
+    fn rejects_malformed(&self) -> bool {
+        true
+    }
 }
 
 /// An OTLP export request in protobuf.

@@ -2,12 +2,18 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use crate::error::KafkaError;
 
+/// Creates a consumer, which subscribes to the topics of its source in the background.
+pub(crate) type Subscribe =
+    Box<dyn Fn() -> Result<Box<dyn KafkaConsumer>, KafkaError> + Send + Sync>;
+
 /// A member of a consumer group.
 ///
-/// It reports its rebalances and errors to a [`SourceStatus`](crate::SourceStatus). Partitions are
+/// It reports its rebalances, its errors, and that it works to a
+/// [`SourceStatus`](crate::SourceStatus). Partitions are
 /// assigned and revoked only while [`receive`](Self::receive) is polled. After a rebalance, each
 /// partition continues from its committed offset.
 #[async_trait]
@@ -32,8 +38,9 @@ pub trait KafkaConsumer: Send + Sync {
     /// Makes `offset` the next message that is received from a partition.
     fn seek(&self, topic: &str, partition: i32, offset: u64) -> Result<(), KafkaError>;
 
-    /// Sends the last commits. It does not return while no broker responds.
-    async fn close(self: Box<Self>);
+    /// Sends the last commits in the background, and reports nothing from then on. The future does
+    /// not end while no broker responds, and may be dropped.
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 
 #[derive(Debug)]

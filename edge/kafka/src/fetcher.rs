@@ -104,6 +104,18 @@ impl Fetcher {
         }
     }
 
+    /// Goes on with a new client, and returns the old one.
+    pub(crate) fn replace(&mut self, consumer: Box<dyn KafkaConsumer>) -> Box<dyn KafkaConsumer> {
+        self.paused.clear();
+        self.status.record_rebalance(0);
+        std::mem::replace(&mut self.consumer, consumer)
+    }
+
+    /// Whether some partitions are not fetched on purpose.
+    pub(crate) fn has_paused(&self) -> bool {
+        !self.paused.is_empty()
+    }
+
     /// Has the client drop what it has fetched ahead, and fetch nothing until the next `read`.
     pub(crate) fn pause(&mut self) {
         self.pause_only(self.assignment().into_iter().collect());

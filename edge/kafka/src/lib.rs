@@ -8,6 +8,7 @@
 //!
 //! - [`SourceReader`] decides which messages are counted, and when their offsets are committed.
 //! - `Fetcher` decides which partitions are read, and from which offsets.
+//! - `Watchdog` decides when a client that does not work is replaced.
 //! - [`KafkaConsumer`] is its interface to the brokers, which the tests replace.
 //! - [`librdkafka`] is the binding to the client library, and the only code behind the feature of
 //!   that name. Without the feature, its functions return [`KafkaError::Unsupported`].
@@ -24,6 +25,7 @@ mod round;
 mod source;
 mod source_metrics;
 mod source_status;
+mod watchdog;
 
 pub use consumer::{KafkaConsumer, KafkaMessage, Received};
 pub use error::KafkaError;

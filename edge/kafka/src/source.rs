@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use tributary_model::{Encoding, Limit, Signal};
-use tributary_otlp::wire::{BrokenWire, each_message};
+use tributary_otlp::is_well_formed;
 use tributary_proto::EdgeId;
 use tributary_receivers::{
     BodyBudget, Consumer, Context, ExportRequest, IngestError, SourceOffset, SourceOffsets,
@@ -26,7 +26,7 @@ use tributary_receivers::{
 use tributary_runtime::{Shutdown, off_runtime_if_large};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::consumer::KafkaConsumer;
+use crate::consumer::Subscribe;
 use crate::error::KafkaError;
 use crate::fetcher::Fetcher;
 use crate::librdkafka;
@@ -47,6 +47,7 @@ const UNDECODABLE: &str = "its batch is damaged, or too large to decompress: low
 /// The task that reads one source.
 pub struct SourceReader {
     options: SourceOptions,
+    subscribe: Subscribe,
     fetcher: Fetcher,
     status: Arc<SourceStatus>,
     sink: SourceSink,
@@ -80,22 +81,24 @@ impl SourceReader {
         for (name, bytes) in fetch_limits(sink.context.memory_limits.soft_bytes) {
             properties.entry(name.into()).or_insert_with(|| bytes.to_string());
         }
-        let topics = Vec::from_iter(options.topics.values().map(String::as_str));
+        let topics = Vec::from_iter(options.topics.values().cloned());
         let status = Arc::<SourceStatus>::default();
-        let consumer = librdkafka::subscribe(&properties, &topics, status.clone())?;
-        Ok(Self::new(options, consumer, status, sink))
+        let reported = status.clone();
+        let subscribe = move || librdkafka::subscribe(&properties, &topics, reported.clone());
+        Self::new(options, Box::new(subscribe), status, sink)
     }
 
     fn new(
         options: SourceOptions,
-        consumer: Box<dyn KafkaConsumer>,
+        subscribe: Subscribe,
         status: Arc<SourceStatus>,
         sink: SourceSink,
-    ) -> Self {
+    ) -> Result<Self, KafkaError> {
         let Context { metrics, memory_limits, .. } = sink.context.clone();
         let budget = BodyBudget::new(DECODED_BYTES, DECODED_BYTES / 2, metrics, memory_limits);
-        SourceReader {
-            fetcher: Fetcher::new(&options, consumer, status.clone()),
+        Ok(SourceReader {
+            fetcher: Fetcher::new(&options, subscribe()?, status.clone()),
+            subscribe,
             options,
             status,
             sink,
@@ -103,7 +106,7 @@ impl SourceReader {
             refused_ends: Mutex::default(),
             last_retried: None,
             large_metrics: tokio::sync::Mutex::default(),
-        }
+        })
     }
 
     pub fn status(&self) -> Arc<SourceStatus> {
@@ -120,6 +123,10 @@ impl SourceReader {
         let mut warn_next = Instant::now();
         while !shutdown.is_requested() {
             let mut round = self.fetcher.read().await;
+            // The client confirms that it works only while it is polled, as it has just been.
+            if self.replace_stuck_client() {
+                continue;
+            }
             self.count_round(&mut round).await;
             round.retain(|_, refused| !refused.is_empty());
             if round.is_empty() {
@@ -136,6 +143,27 @@ impl SourceReader {
             }
         }
         let _ = timeout(CLOSE_TIMEOUT, self.fetcher.consumer.close()).await;
+    }
+
+    /// Returns whether it has replaced the client. The new one begins at the committed offsets, and
+    /// what the journal has is skipped.
+    fn replace_stuck_client(&mut self) -> bool {
+        if self.fetcher.has_paused() {
+            self.status.record_working();
+        }
+        if !self.status.watchdog.lock().take_replacement() {
+            return false;
+        }
+        let source = &self.options.name;
+        let replaced = (self.subscribe)().map(|new| drop(self.fetcher.replace(new).close()));
+        match &replaced {
+            Ok(()) => {
+                warn!(source, "the Kafka client does not work, and is replaced by a new one");
+                self.status.metrics.client_restarts.add(1);
+            }
+            Err(error) => warn!(source, %error, "the Kafka client cannot be replaced"),
+        }
+        replaced.is_ok()
     }
 
     /// Counts the messages of a round. Those that the edge refuses for now stay in it.
@@ -198,7 +226,11 @@ impl SourceReader {
             let fitting = messages.iter().take_while(|message| {
                 let Some(body) = &message.body else { return false };
                 bytes += body.len();
-                joins && message.offset.offset <= last && bytes <= JOINED_BYTES && is_whole(body)
+                // A malformed message would also spoil the others for a destination's consumers.
+                joins
+                    && message.offset.offset <= last
+                    && bytes <= JOINED_BYTES
+                    && is_well_formed(signal, body)
             });
             let length = fitting.count().max(1);
             let end = messages
@@ -281,12 +313,6 @@ impl SourceReader {
         // The edge itself counts and reports the items that a partial success rejects.
         commit.await.map(drop)
     }
-}
-
-/// Whether a message ends with a field. One that was cut short would swallow the beginning of the
-/// next if they were joined.
-fn is_whole(message: &[u8]) -> bool {
-    each_message(message, 1, |_| Ok::<_, BrokenWire>(())).is_ok()
 }
 
 #[cfg(test)]

@@ -15,7 +15,10 @@ metrics! {
         /// Times that Kafka no longer had the next offset of a partition, usually because retention
         /// had deleted unread messages.
         Counter "tributary_source_offset_resets_total" => pub(crate) offset_resets;
-        /// 0 while Kafka reports an error or the node takes no messages, and otherwise 1.
+        /// Kafka clients that were replaced by new ones, because they did not work.
+        Counter "tributary_source_client_restarts_total" => pub(crate) client_restarts;
+        /// 0 while Kafka reports an error, the client lacks its group or a broker, or the node takes
+        /// no messages. Otherwise 1.
         Gauge "tributary_source_up" => pub(crate) is_up;
         /// Partitions that this node reads.
         Gauge "tributary_source_partitions" => pub(crate) partitions;

@@ -8,6 +8,7 @@ use tributary_runtime::{Counter, Metric};
 
 use crate::last_error::LastError;
 use crate::source_metrics::SourceMetrics;
+use crate::watchdog::Watchdog;
 
 #[derive(Default)]
 pub struct SourceStatus {
@@ -15,6 +16,7 @@ pub struct SourceStatus {
     pub(crate) metrics: SourceMetrics,
     /// It changes when partitions are assigned or taken away.
     pub(crate) rebalances: Counter,
+    pub(crate) watchdog: Mutex<Watchdog>,
     refusal: Mutex<Option<String>>,
     topic_ids: Mutex<BTreeMap<String, String>>,
     /// The topics whose id has changed, until the reader takes them.
@@ -29,6 +31,16 @@ impl SourceStatus {
         if partitions > 0 {
             self.last_error.clear();
         }
+    }
+
+    /// Records that the client is a member of its group, and fetches all its partitions.
+    pub fn record_working(&self) {
+        self.watchdog.lock().record_working();
+    }
+
+    /// Records that the client will never work again.
+    pub fn record_failure(&self) {
+        self.watchdog.lock().record_failure();
     }
 
     /// Records the id of a topic. A topic that is deleted and created again gets another.
@@ -55,9 +67,17 @@ impl SourceStatus {
     /// Why messages wait in Kafka, if they do.
     pub fn problem(&self) -> Option<String> {
         let of_client = || self.last_error.get().map(|error| error.reason);
+        let of_watchdog = || {
+            let seconds = self.watchdog.lock().down_for()?.as_secs();
+            Some(format!(
+                "the client has lacked its group or the broker of a partition for {seconds} s, and is \
+                 replaced if that goes on; check the brokers, and the network to them"
+            ))
+        };
         self.refusal()
             .clone()
             .or_else(of_client)
+            .or_else(of_watchdog)
             .map(|reason| format!("messages wait in Kafka: {reason}"))
     }
 

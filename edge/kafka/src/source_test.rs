@@ -20,7 +20,7 @@ use tributary_runtime::testing::TokioClock;
 use tributary_traffic::otlp::{encode_traces, span, without_resource};
 
 use super::*;
-use crate::consumer::{KafkaMessage, Received};
+use crate::consumer::{KafkaConsumer, KafkaMessage, Received};
 use crate::last_error::ClientError;
 use crate::options::Brokers;
 
@@ -97,6 +97,39 @@ async fn malformed_messages_are_skipped_and_their_neighbours_count_once() {
     assert_eq!(node.counted(), ["a", "b", "c"]);
     assert_eq!(node.status.metrics.accepted.get(), 3);
     assert_eq!(node.status.metrics.rejected.get(), 2);
+    assert_eq!(node.status.problem(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_client_is_down_until_its_replacement_works_and_messages_count_once() {
+    let kafka = Kafka::with_spans([&["a"], &["b"]]);
+    kafka.0.lock().loses_commits = true;
+    let node = Node::start(&kafka, &MemoryDisk::new()).await;
+    kafka.0.lock().is_member_stuck = true;
+    kafka.0.lock().is_down = true;
+    kafka.produce(0, request("c"));
+    for _ in 0..20 {
+        settle().await;
+        assert!(node.status.problem().is_some_and(|problem| problem.contains("its group")));
+    }
+    assert_eq!(node.status.metrics.client_restarts.get(), 7, "after 40 s, 60 s, and each 100 s");
+
+    kafka.0.lock().is_down = false;
+    sleep(Duration::from_secs(105)).await;
+    assert_eq!(node.counted(), ["a", "b", "c"]);
+    assert_eq!(node.status.problem(), None);
+    sleep(Duration::from_secs(600)).await;
+    assert_eq!(node.status.metrics.client_restarts.get(), 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_with_a_fatal_error_is_replaced_although_it_seems_to_work() {
+    let node = Node::start(&Kafka::default(), &MemoryDisk::new()).await;
+    node.status.record_failure();
+    settle().await;
+    assert!(node.status.problem().is_some());
+    settle().await;
+    assert_eq!(node.status.metrics.client_restarts.get(), 1);
     assert_eq!(node.status.problem(), None);
 }
 
@@ -330,10 +363,9 @@ impl Node {
             encoding: Encoding::Protobuf,
             starts_at_latest: false,
         };
-        let consumer = Box::new(Member { kafka: kafka.clone(), status: status.clone() });
+        let subscribe = kafka.subscriber(&status);
         let sink = SourceSink { id, edge: recorder.clone(), context, counted };
-        let reader = SourceReader::new(options, consumer, status.clone(), sink);
-        kafka.0.lock().rebalance = Some(Rebalance::ALL);
+        let reader = SourceReader::new(options, subscribe, status.clone(), sink).unwrap();
         let (stop, shutdown) = Shutdown::channel();
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run(shutdown));
@@ -425,6 +457,10 @@ struct Topic {
     rebalance: Option<Rebalance>,
     loses_commits: bool,
     is_closing: bool,
+    /// The member gets nothing any more, and reports no error.
+    is_member_stuck: bool,
+    /// Each new member is stuck too.
+    is_down: bool,
 }
 
 /// A rebalance that takes place once the member has received some more messages.
@@ -444,6 +480,18 @@ impl Kafka {
             names.iter().for_each(|name| kafka.produce(partition, request(name)));
         }
         kafka
+    }
+
+    /// Each new member is assigned all partitions.
+    fn subscriber(&self, status: &Arc<SourceStatus>) -> Subscribe {
+        let kafka = self.clone();
+        let status = status.clone();
+        Box::new(move || {
+            let mut topic = kafka.0.lock();
+            topic.rebalance = Some(Rebalance::ALL);
+            topic.is_member_stuck = topic.is_down;
+            Ok(Box::new(Member { kafka: kafka.clone(), status: status.clone() }))
+        })
     }
 
     fn produce(&self, partition: usize, body: Bytes) {
@@ -469,6 +517,10 @@ struct Member {
 impl Member {
     fn poll(&self) -> Option<KafkaMessage> {
         let topic = &mut *self.kafka.0.lock();
+        if topic.is_member_stuck {
+            return None;
+        }
+        self.status.record_working();
         if let Some(due) = topic.rebalance.take_if(|next| next.after_messages == 0) {
             topic.positions = [0, 1].map(|at| due.is_assigned[at].then_some(topic.committed[at]));
             self.status.record_rebalance(topic.positions.iter().flatten().count());
@@ -539,9 +591,9 @@ impl KafkaConsumer for Member {
         Ok(())
     }
 
-    async fn close(self: Box<Self>) {
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
         self.kafka.0.lock().is_closing = true;
-        std::future::pending::<()>().await;
+        std::future::pending().boxed()
     }
 }
 

@@ -1,5 +1,5 @@
-//! Counts the items of a request: its spans, data points, log records or profiles. It also removes
-//! those that are broken.
+//! Counts the items of a request: its spans, data points, log records or profiles. It also finds and
+//! removes those that are broken.
 //!
 //! The request is scanned without building it in memory, so a request of many tiny parts costs no
 //! memory.
@@ -8,7 +8,7 @@ use tributary_model::Signal;
 
 use crate::fields::{begin_nested, end_nested, fields, values};
 use crate::schema::{self, Kind, Schema, Shape};
-use crate::wire::{BrokenWire, each_message};
+use crate::wire::{BrokenWire, Cursor, FIXED32, FIXED64, Key, LENGTH, VARINT, each_message};
 
 /// The fields of a metric that have data points: gauge, sum, histogram, exponential histogram and
 /// summary.
@@ -69,6 +69,60 @@ fn put_intact(out: &mut Vec<u8>, message: &[u8], schema: Schema, levels: usize) 
         }
     }
     true
+}
+
+/// Whether a strict decoder can read all of a request. In contrast to the walker, such a decoder
+/// gives up at a text that is not UTF-8, and Go's also at an id of another length.
+pub fn is_well_formed(signal: Signal, request: &[u8]) -> bool {
+    schema::request(signal).is_some_and(|schema| is_readable(request, schema, MAX_LEVELS))
+}
+
+fn is_readable(message: &[u8], schema: Schema, levels: usize) -> bool {
+    fields(message).all(|field| {
+        let Ok(field) = field else { return false };
+        let key = field.key();
+        if !has_plain_header(field.whole, key) {
+            return false;
+        }
+        let Some(known) = schema.iter().find(|known| known.number == key.field()) else {
+            return true;
+        };
+        let is_nested = |inner| levels > 0 && is_readable(field.value, inner, levels - 1);
+        match known.kind {
+            _ if !known.accepts(key) => false,
+            _ if !field.is(known.number) => true,
+            Kind::Message(inner) => is_nested(inner),
+            Kind::Attribute => is_nested(&schema::KEY_VALUE),
+            Kind::Value => is_nested(&schema::ANY_VALUE),
+            Kind::Text => str::from_utf8(field.value).is_ok(),
+            Kind::Id(bytes) => [0, bytes].contains(&field.value.len()),
+            Kind::Base64 => true,
+            // The others are packed lists of numbers.
+            Kind::Fixed32 => field.value.len().is_multiple_of(4),
+            Kind::Fixed64 | Kind::SignedFixed64 | Kind::Double => {
+                field.value.len().is_multiple_of(8)
+            }
+            Kind::Bool | Kind::Enum | Kind::Varint | Kind::SignedVarint | Kind::ZigZag => {
+                let mut numbers = Cursor::new(field.value);
+                std::iter::from_fn(|| (!numbers.is_empty()).then(|| numbers.varint()))
+                    .all(|number| number.is_ok())
+            }
+        }
+    })
+}
+
+/// Some decoders refuse a key or a length that is padded to more than five bytes, and count the
+/// nesting of groups together with that of messages. No encoder of OTLP writes either.
+fn has_plain_header(field: &[u8], key: Key) -> bool {
+    let has_type = |wire_type| key == Key::of(key.field(), wire_type);
+    let mut bytes = field.iter();
+    let mut is_short = || bytes.position(|byte| *byte < 0x80).is_some_and(|last| last < 5);
+    is_short()
+        && if has_type(LENGTH) {
+            is_short()
+        } else {
+            [VARINT, FIXED64, FIXED32].into_iter().any(has_type)
+        }
 }
 
 /// Counts up to the first error, since a broken metric does not make its request invalid.

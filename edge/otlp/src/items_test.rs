@@ -56,3 +56,31 @@ fn only_broken_items_are_removed() {
     ExportMetricsServiceRequest::decode(&*repaired).unwrap();
     assert!(repaired.ends_with(&intact));
 }
+
+#[test]
+fn a_request_is_well_formed_exactly_if_prost_reads_it() {
+    let mut request = metrics();
+    let metric = &mut request.resource_metrics[0].scope_metrics[0].metrics[2];
+    metric.name = "größe".into();
+    let Some(Data::Histogram(histogram)) = &mut metric.data else { unreachable!() };
+    histogram.data_points[0].bucket_counts = vec![1, 2];
+    let whole = request.encode_to_vec();
+    let mut broken = 0;
+    for (at, byte) in (0..whole.len()).flat_map(|at| [0, 1, 0x80, 0xff].map(|byte| (at, byte))) {
+        let mut changed = whole.clone();
+        changed[at] = byte;
+        let is_read = ExportMetricsServiceRequest::decode(&changed[..]).is_ok();
+        assert_eq!(is_well_formed(Signal::Metrics, &changed), is_read, "{byte} at {at}");
+        broken += usize::from(!is_read);
+    }
+    assert!(is_well_formed(Signal::Metrics, &whole) && broken > 0);
+}
+
+#[test]
+fn padded_headers_and_groups_are_not_well_formed() {
+    let is_accepted = |request: &[u8]| is_well_formed(Signal::Traces, request);
+    assert!(is_accepted(b"\xaa\x80\x80\x80\x00\x81\x80\x80\x80\x00a"));
+    assert!(!is_accepted(b"\xaa\x80\x80\x80\x80\x00\x01a"));
+    assert!(!is_accepted(b"\x2a\x81\x80\x80\x80\x80\x00a"));
+    assert!(!is_accepted(b"\x2b\x2c"));
+}

@@ -40,7 +40,7 @@ pub use group_table::{
     Definition, Definitions, Generation, GroupIndex, GroupLimits, GroupNumber, GroupTable,
     Interned, TenantLimits, WantedGroup,
 };
-pub use items::{count_items, without_broken_items};
+pub use items::{count_items, is_well_formed, without_broken_items};
 pub use json::{Converted, JsonError, convert_json, escaped_code_unit};
 pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
 pub use service_names::{OriginalName, ServiceNames};

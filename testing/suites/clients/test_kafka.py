@@ -1,20 +1,24 @@
 """Kafka as a source and as a destination. Of the binaries that are tested, only the release supports it."""
 
 import concurrent.futures
+import contextlib
 import random
 import signal
 import threading
 import time
 
 import pytest
-from confluent_kafka import TopicPartition
+from confluent_kafka import KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from google.protobuf.message import DecodeError
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from testing.harness import otlp, ports, write_file
+from testing.harness import faults, otlp, ports, processes, write_file
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
 from testing.harness.peers.collector import collector
-from testing.harness.peers.kafka import PARTITIONS, PASSWORD, USER, kafka, produce
+from testing.harness.peers.kafka import PARTITIONS, PASSWORD, USER, ClusterBroker, consume, java, kafka, produce
+from testing.harness.probe import Probe
 from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
@@ -165,3 +169,93 @@ def test_messages_that_were_deleted_unread_are_reported(tmp_path, broker, admin)
         reader.start()
         reader.await_total(f"sum({CALLS})", 15)
         assert reader.counters("^tributary_source_offset_resets_total$") == 1
+
+
+def readable_spans(address, topic):
+    """The spans of a topic that Python's protobuf can read."""
+    spans = []
+    for message in consume(address, topic):
+        with contextlib.suppress(DecodeError):
+            blocks = ExportTraceServiceRequest.FromString(message).resource_spans
+            spans += [span for block in blocks for scope in block.scope_spans for span in scope.spans]
+    return spans
+
+
+def test_a_request_with_invalid_utf_8_leaves_its_neighbours_readable(tmp_path, broker, admin):
+    create(admin, "neighbours")
+    destination = {"kafka": {"brokers": [broker.plain], "topics": {"traces": "neighbours"}}}
+    with Server(tmp_path, config=quick(destinations={"bus": destination})) as writer:
+        writer.start()
+        for number in range(100):
+            otlp.send(writer, otlp.spans(10, "shop", "good"), otlp.PROTOBUF)
+            if number == 50:
+                invalid = otlp.as_protobuf(otlp.spans(1, "shop", "invalid")).replace(b"invalid", b"\xff" * 7)
+                assert otlp.post(writer, invalid, otlp.PROTOBUF).status == 200
+        eventually(lambda: writer.counters("^tributary_forward_sent_items_total$") == 1001)
+    assert len(readable_spans(broker.plain, "neighbours")) == 1000
+    assert len(consume(broker.plain, "neighbours")) < 100, "the other requests are still joined"
+
+
+@contextlib.contextmanager
+def cut_off(broker):
+    """Nothing reaches the broker's ports, and nothing comes from them."""
+    rules = "".join(f"ip {side} {broker.host} drop; " for side in ("saddr", "daddr"))
+    processes.run(["nft", f"table ip cut {{ chain out {{ type filter hook output priority 0; {rules}}}; }}"])
+    yield
+    processes.run(["nft", "delete table ip cut"])
+
+
+@pytest.mark.long(minutes=15)
+@pytest.mark.root("cuts brokers off")
+def test_no_edge_needs_a_restart_while_one_of_three_brokers_after_the_other_fails(tmp_path):
+    """Each reader has a group and a tenant of its own, so that none covers for another."""
+    java()
+    with faults.isolated(), contextlib.ExitStack() as stack:
+        brokers = [stack.enter_context(ClusterBroker(tmp_path, number)) for number in range(3)]
+        addresses = [broker.plain for broker in brokers]
+        client = {"bootstrap.servers": ",".join(addresses), "log_level": 0}
+        admin = AdminClient(client)
+        eventually(lambda: len(admin.list_topics().brokers) == 3, 120)
+        for topic in ("otlp_spans", "copies"):
+            create(admin, topic)
+        destination = {"kafka": {"brokers": addresses, "topics": {"traces": "copies"}}}
+        nodes = []
+        for name in "abc":
+            source = {"kafka": {"brokers": addresses}, "group_id": name}
+            config = quick(sources={"bus": source}, destinations={"bus": destination} if name == "a" else {})
+            nodes.append(stack.enter_context(Server(tmp_path / name, config=config)))
+            nodes[-1].start()
+        producer, errors = Producer(client | {"enable.idempotence": True}), []
+
+        def send():
+            producer.produce("otlp_spans", *messages(1), on_delivery=lambda error, _: errors.append(error))
+            producer.poll(0)
+
+        def counted():
+            return [sum(node.query(f"sum({CALLS})").values()) for node in nodes]
+
+        writes = Probe(send, 0.1)
+        for number in range(10):
+            fault = (faults.paused, faults.killed, cut_off)[(number + number // 3) % 3]
+            with fault(brokers[number % 3]):
+                time.sleep(60 if number % 2 else 20)
+            sent = len(writes.successes)
+            eventually(lambda sent=sent: min(counted()) > sent, 240, every=1)
+            topics = ("otlp_spans", "copies", "__consumer_offsets")
+            eventually(lambda topics=topics: all(is_in_sync(admin, topic) for topic in topics), 240, every=1)
+        writes.stop()
+        assert producer.flush(60) == 0 and not any(errors)
+        sent = len(writes.successes)
+        eventually(lambda: counted() == [sent] * 3, 240, every=1)
+        eventually(lambda: nodes[0].counters("^tributary_forward_sent_items_total$") == sent, 240, every=1)
+        copies = {span.SerializeToString() for span in readable_spans(client["bootstrap.servers"], "copies")}
+        assert len(copies) == sent
+        eventually(lambda: all(node.counters("^tributary_source_up$") == 1 for node in nodes), 120)
+        print(f"{sent} spans. New clients:", [node.counters("source_client_restarts_total$") for node in nodes])
+
+
+def is_in_sync(admin, topic):
+    with contextlib.suppress(KafkaException):
+        partitions = admin.list_topics(topic, timeout=5).topics[topic].partitions.values()
+        return bool(partitions) and all(len(partition.isrs) == 3 for partition in partitions)
+    return False

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use tributary_model::Signal;
-use tributary_otlp::count_items;
+use tributary_otlp::{count_items, is_well_formed};
 
 use super::reading::Input;
 use super::step::{Items, Step};
@@ -55,6 +55,7 @@ pub(super) fn prepare(destination: &Destination, plan: &Plan, input: &Input) -> 
     let end = Bookmark::at(input.end);
     if plan.may_join
         && let Some(joined) = input.joined()
+        && (destination.exporter.rejects_malformed() || is_well_formed(joined.signal, &joined.body))
         && let Some(step) = messages.in_one_message(&joined, end)
     {
         return vec![Step { is_joined: true, ..step }];

@@ -22,7 +22,7 @@ pub fn exporter(_: ExporterOptions) -> Result<Arc<dyn Exporter>, KafkaError> {
 
 pub(crate) fn subscribe(
     _: &Properties,
-    _: &[&str],
+    _: &[String],
     _: Arc<SourceStatus>,
 ) -> Result<Box<dyn KafkaConsumer>, KafkaError> {
     Err(KafkaError::Unsupported)

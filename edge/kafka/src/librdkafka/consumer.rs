@@ -1,23 +1,26 @@
 //! librdkafka's consumer as a [`KafkaConsumer`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{
     BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance, StreamConsumer,
 };
 use rdkafka::error::{KafkaError as NativeError, RDKafkaErrorCode as Code};
-use rdkafka::statistics::Partition;
+use rdkafka::statistics::{Broker, Partition};
 use rdkafka::{ClientContext, Message, Offset, Statistics, TopicPartitionList};
 use tokio::sync::oneshot;
 use tracing::debug;
 use tributary_runtime::off_runtime;
 
 use super::config;
-use super::errors::report;
+use super::errors::{is_fatal, report};
 use crate::consumer::{KafkaConsumer, KafkaMessage, Received};
 use crate::error::KafkaError;
 use crate::options::Properties;
@@ -25,25 +28,28 @@ use crate::source_status::SourceStatus;
 
 /// The id of a topic that the client does not know.
 const NO_TOPIC_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
+/// A broker responds to a fetch within half a second, and to a heartbeat every 3 seconds.
+const MAX_SILENCE: Duration = Duration::from_secs(10);
 
 struct NativeConsumer(StreamConsumer<StatusReporter>);
 
 /// Passes on what librdkafka reports in the background.
 struct StatusReporter {
-    status: Arc<SourceStatus>,
+    /// A client that is closing gets another one, which nobody reads.
+    status: Mutex<Arc<SourceStatus>>,
     /// The first offset of the undecodable batch whose error `recv` is about to return.
     undecodable: Mutex<Option<u64>>,
 }
 
 pub(crate) fn subscribe(
     properties: &Properties,
-    topics: &[&str],
+    topics: &[String],
     status: Arc<SourceStatus>,
 ) -> Result<Box<dyn KafkaConsumer>, KafkaError> {
-    let reporter = StatusReporter { status, undecodable: Mutex::default() };
+    let reporter = StatusReporter { status: status.into(), undecodable: Mutex::default() };
     let consumer: StreamConsumer<_> =
         config(properties).set_log_level(RDKafkaLogLevel::Debug).create_with_context(reporter)?;
-    consumer.subscribe(topics)?;
+    consumer.subscribe(&Vec::from_iter(topics.iter().map(String::as_str)))?;
     Ok(Box::new(NativeConsumer(consumer)))
 }
 
@@ -63,7 +69,7 @@ impl KafkaConsumer for NativeConsumer {
                 if let Some(first_offset) = reporter.undecodable.lock().take() {
                     return Received::Undecodable { first_offset };
                 }
-                let last_error = &reporter.status.last_error;
+                let last_error = &reporter.status().last_error;
                 // The client has reported most errors already, with more details.
                 if last_error.get().is_none() {
                     report(last_error, &error, "");
@@ -102,11 +108,18 @@ impl KafkaConsumer for NativeConsumer {
         Ok(off_runtime(|| self.0.seek(topic, partition, Offset::Offset(offset as i64), None))?)
     }
 
-    async fn close(self: Box<Self>) {
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+        *self.0.context().status.lock() = Arc::default();
         // Dropping the consumer commits the offsets, and blocks its thread meanwhile.
         let (closed, has_closed) = oneshot::channel::<()>();
         std::thread::spawn(move || drop((self, closed)));
-        let _ = has_closed.await;
+        has_closed.map(drop).boxed()
+    }
+}
+
+impl StatusReporter {
+    fn status(&self) -> Arc<SourceStatus> {
+        self.status.lock().clone()
     }
 }
 
@@ -117,11 +130,11 @@ impl ClientContext for StatusReporter {
             && matches!(level, RDKafkaLogLevel::Warning)
             && message.contains("offset reset")
         {
-            self.status.record_offset_reset(message);
+            self.status().record_offset_reset(message);
         }
         if let Some((topic, old, new)) = changed_topic_id(message) {
             for id in [old, new].into_iter().filter(|id| *id != NO_TOPIC_ID) {
-                self.status.record_topic_id(topic, id);
+                self.status().record_topic_id(topic, id);
             }
         }
     }
@@ -131,19 +144,21 @@ impl ClientContext for StatusReporter {
         let undecodable = undecodable_offset(detail);
         *self.undecodable.lock() = undecodable;
         let error = undecodable.map_or(error, |_| NativeError::Global(Code::BadCompression));
-        report(&self.status.last_error, &error, detail);
+        let status = self.status();
+        report(&status.last_error, &error, detail);
+        if error.rdkafka_error_code().is_some_and(is_fatal) {
+            status.record_failure();
+        }
     }
 
     fn stats(&self, statistics: Statistics) {
         let partitions = statistics.topics.values().flat_map(|topic| topic.partitions.values());
         let read = Vec::from_iter(partitions.filter(|partition| partition.desired));
-        self.status.set_lag(read.iter().copied().map(lag).sum());
-
-        let is_up = |id| statistics.brokers.values().any(|it| it.nodeid == id && it.state == "UP");
-        if statistics.cgrp.as_ref().is_some_and(|group| group.state == "up")
-            && read.iter().all(|partition| is_up(partition.broker))
-        {
-            self.status.last_error.record_connected();
+        let status = self.status();
+        status.set_lag(read.iter().copied().map(lag).sum());
+        if is_working(&statistics, &read) {
+            status.record_working();
+            status.last_error.record_connected();
         }
     }
 }
@@ -151,8 +166,25 @@ impl ClientContext for StatusReporter {
 impl ConsumerContext for StatusReporter {
     fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         let partitions = if let Rebalance::Assign(all) = rebalance { all.count() } else { 0 };
-        self.status.record_rebalance(partitions);
+        self.status().record_rebalance(partitions);
     }
+}
+
+/// Whether the client is a member of its group, and gets responses for all partitions that it reads.
+fn is_working(statistics: &Statistics, read: &[&Partition]) -> bool {
+    let connected = || statistics.brokers.values().filter(|broker| broker.state == "UP");
+    let responds = |broker: &Broker| (0..MAX_SILENCE.as_micros() as i64).contains(&broker.rxidle);
+    let is_fetched = |partition: &&Partition| {
+        let leader = connected().find(|broker| broker.nodeid == partition.broker);
+        // All partitions share one queue, and the client asks for nothing while that is full.
+        let may_be_silent = partition.fetchq_cnt > 0;
+        partition.fetch_state == "active"
+            && leader.is_some_and(|leader| may_be_silent || responds(leader))
+    };
+    let group = statistics.cgrp.as_ref();
+    group.is_some_and(|group| group.state == "up" && group.join_state == "steady")
+        && connected().any(responds)
+        && read.iter().all(is_fetched)
 }
 
 /// Reads "Topic spans changed id from A to B". librdkafka keeps its offsets when that happens.
@@ -172,6 +204,10 @@ fn undecodable_offset(detail: &str) -> Option<u64> {
 fn lag(partition: &Partition) -> u64 {
     let is_uncommitted = partition.committed_offset < 0 && partition.next_offset >= 0;
     let unfetched = partition.ls_offset - partition.next_offset;
+    // The messages of an aborted transaction are never received, so no commit passes them.
+    if partition.next_offset >= 0 && unfetched <= 0 && partition.fetchq_cnt == 0 {
+        return 0;
+    }
     (if is_uncommitted { unfetched } else { partition.consumer_lag }).max(0) as u64
 }
 
@@ -181,7 +217,7 @@ mod tests {
 
     #[test]
     fn every_failure_to_decompress_is_an_undecodable_batch() {
-        let reporter = StatusReporter { status: Arc::default(), undecodable: Mutex::default() };
+        let reporter = StatusReporter { status: Mutex::default(), undecodable: Mutex::default() };
         let failure = "Decompression (codec 0x3) of message at 7 of 4000 bytes failed";
         for (code, detail, first_offset) in [
             (Code::BadCompression, failure, Some(7)),

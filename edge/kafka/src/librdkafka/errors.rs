@@ -15,6 +15,11 @@ pub(super) fn report(last: &LastError, error: &NativeError, detail: &str) {
     }
 }
 
+/// Whether a client never works again after this error.
+pub(super) fn is_fatal(code: Code) -> bool {
+    matches!(code, Code::FencedInstanceId | Code::Fatal)
+}
+
 /// Finds the cause of an error that lets data wait, and says what to check.
 pub(super) fn explain(code: Code, detail: &str) -> ClientError {
     let (cause, advice) = match code {
@@ -31,7 +36,7 @@ pub(super) fn explain(code: Code, detail: &str) -> ClientError {
             (Cause::Address, "; messages have no key, so the topic must not be compacted")
         }
         Code::BadCompression => (Cause::Busy, "; a batch is damaged or too large, and is skipped"),
-        Code::FencedInstanceId | Code::Fatal => (Cause::Connection, "; restart the node"),
+        _ if is_fatal(code) => (Cause::Connection, ", and is replaced by a new one"),
         Code::QueueFull | Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => {
             (Cause::Busy, "")
         }
@@ -45,8 +50,6 @@ pub(super) fn explain(code: Code, detail: &str) -> ClientError {
         Code::UnknownTopicOrPartition
             | Code::TopicAuthorizationFailed
             | Code::GroupAuthorizationFailed
-            | Code::FencedInstanceId
-            | Code::Fatal
     );
     let reason = format!("Kafka's client reports {code}{advice}");
     ClientError { cause, reason, detail: detail.into(), is_reported_once }
