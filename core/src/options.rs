@@ -1,5 +1,6 @@
 //! The options of all parts of a core.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,9 @@ pub struct Options {
     /// core without a link applies the settings at each start, and any other only when it
     /// bootstraps a cluster.
     pub member: CoreOptions,
+    /// The settings that the core's configuration names. The status warns where they differ from
+    /// those of the cluster.
+    pub configured_settings: BTreeMap<String, u64>,
     pub store: tributary_store::Options,
     /// The time in which the scrubber reads all data once. With zero, it runs only on request.
     pub scrub_every: Duration,

@@ -137,6 +137,7 @@ impl Core {
                 series.clone(),
                 identity.clone(),
                 backup_problem,
+                options.configured_settings,
             ));
             joined.apply_settings(&control, &mut stages.services).await?;
             if let Some(identity) = identity {

@@ -51,6 +51,7 @@ fn storage(rig: &Rig) -> Storage {
         source.clone(),
         None,
         Arc::new(|| None),
+        Default::default(),
     );
     Storage {
         scrub,

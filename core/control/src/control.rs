@@ -1,5 +1,6 @@
 //! The services of one core, and the work that they do without being asked.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +64,7 @@ impl Control {
         series: SpanSeries,
         identity: Option<Arc<NodeIdentity>>,
         backup_problem: BackupProblem,
+        configured_settings: BTreeMap<String, u64>,
     ) -> Self {
         let reports = Arc::new(EdgeReports::new(cluster.clone()));
         let disk = Arc::new(DiskMonitor::new(cluster.clone()));
@@ -72,6 +74,7 @@ impl Control {
             disk.clone(),
             rules.clone(),
             backup_problem,
+            configured_settings,
         );
         let usage = Arc::new(UsageService {
             cluster: cluster.clone(),

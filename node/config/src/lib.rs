@@ -59,7 +59,7 @@ pub use sections::rules::{Alertmanager, Rules};
 pub use sections::store::{Scrub, Store};
 pub use sections::web_ui::WebUi;
 use serde::de::DeserializeOwned;
-pub use settings::change_setting;
+pub use settings::{change_setting, settings_named_in};
 pub use size::Size;
 pub use tenant::TenantFile;
 use yaml::{YamlWriter, section};

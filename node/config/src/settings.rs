@@ -3,8 +3,12 @@
 //! A new cluster takes them from the file of its first core. From then on they are in the cluster
 //! metadata, so that a mistake in the file of one core cannot expire the data of all.
 
+use std::collections::BTreeMap;
+
+use serde_json::Value;
 use tributary_metadata::{RetentionPolicy, Settings};
 
+use crate::read::read;
 use crate::{Cluster, Config, InvalidValue, Retention};
 
 impl Config {
@@ -33,6 +37,15 @@ impl Config {
     }
 }
 
+/// The settings that a valid configuration file names, also with their default values, in
+/// milliseconds by their paths.
+pub fn settings_named_in(text: &str) -> BTreeMap<String, u64> {
+    let mut settings = read::<Config>(text).unwrap_or_default().settings().by_name();
+    let tree = read::<Value>(text).unwrap_or_default();
+    settings.retain(|path, _| tree.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
+    settings
+}
+
 /// Returns `settings` with one change, which is checked like a configuration file.
 pub fn change_setting(mut settings: Settings, name: &str, value: &str) -> Result<Settings, String> {
     let field = settings.named(name).ok_or_else(|| {
@@ -50,6 +63,15 @@ pub fn change_setting(mut settings: Settings, name: &str, value: &str) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_setting_is_named_also_with_its_default_value() {
+        let text = "store: { retention: { raw: 40d, exemplars: 1s } }\nmemory: 1GiB";
+        let named = [("exemplars", 1000), ("raw", 40 * 86_400_000)];
+        let named = named.map(|(name, ms)| (format!("store.retention.{name}"), ms));
+        assert_eq!(settings_named_in(text), named.into());
+        assert!(settings_named_in("").is_empty());
+    }
 
     #[test]
     fn shared_fields_survive_as_settings() {

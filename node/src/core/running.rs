@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use tracing::{info, warn};
 use tributary_api::Workers;
-use tributary_config::Config;
+use tributary_config::{Config, settings_named_in};
 use tributary_control::HaPairs;
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Executor};
 use tributary_link::TcpAcceptor;
 use tributary_memory::{CountedQuery, QueryBudget};
-use tributary_metadata::{Membership, Settings};
+use tributary_metadata::Membership;
 use tributary_model::Labels;
 use tributary_raft::Cluster;
 use tributary_receivers::serving::WriteHandler;
@@ -82,7 +82,7 @@ impl CoreProcess {
             .context("cannot start the threads for queries")?;
         let (core, link_acceptor) =
             Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
-        log_membership(process.config(), &core.handle().cluster.membership(), is_peer);
+        log_membership(process.config(), &core.handle().cluster.membership());
         observe(&mut process, core.handle());
         let elector = Arc::new(HaPairs(core.handle().cluster.clone()));
         let remote_write = remote_write::handler(&process, &core.handle().edge, elector);
@@ -158,9 +158,13 @@ async fn start_core(
         }),
         rule_executor: executor(rule_workers),
     };
+    // Any other core applies its file, if only once a full disk has free space again.
+    let file = process.options().config_file.as_ref().filter(|_| profile.has(Role::Peer));
+    let text = file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
     let options = tributary_core::Options {
         standby: Arc::default(),
         member,
+        configured_settings: settings_named_in(&text),
         store: options::store(&config.store, process.budgets()),
         scrub_every: config.store.scrub.interval.get(),
         drain_delay: process.stop_delay(),
@@ -192,24 +196,13 @@ fn executor(workers: Workers) -> Executor {
     })
 }
 
-/// Logs the core's cluster, and the fields of the configuration that it overrides.
-fn log_membership(config: &Config, membership: &Membership, is_peer: bool) {
+/// Logs the core's cluster, and whether that overrides the configured number of shards.
+fn log_membership(config: &Config, membership: &Membership) {
     info!(cores = membership.staying().count(), "this core belongs to a cluster");
     if ![0, membership.shards.into()].contains(&config.store.shards) {
         warn!(
             "the cluster was created with {} shards, so store.shards has no effect",
             membership.shards
-        );
-    }
-    let [mut ignored, usual, in_use] =
-        [config.settings(), Settings::default(), membership.settings].map(Settings::by_name);
-    // A file that leaves a setting at its default does not ask for anything.
-    ignored.retain(|name, value| ![usual[name], in_use[name]].contains(value));
-    // Any other core applies its file, if only once a full disk has free space again.
-    if is_peer && !ignored.is_empty() {
-        warn!(
-            "the cluster has its own {}, and the configuration file has no effect on that: use 'tributary ctl settings set'",
-            Vec::from_iter(ignored.into_keys()).join(", ")
         );
     }
 }

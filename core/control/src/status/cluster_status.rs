@@ -27,7 +27,7 @@ use super::divergence::Divergence;
 use super::edge_reports::EdgeReports;
 use super::gray_failures::{about_past_revert, gray_failure_warnings};
 use super::readiness::{is_heard, reason_not_ready};
-use super::warnings::warnings;
+use super::warnings::{about_configuration, warnings};
 use crate::disk::DiskMonitor;
 
 /// The timeout for another core's status report. A core that has been silent for this long is not
@@ -63,6 +63,8 @@ pub struct ClusterStatus {
     disk: Arc<DiskMonitor>,
     rules: Arc<Rules>,
     backup_problem: BackupProblem,
+    /// The settings that the configuration of this core names.
+    configured_settings: Arc<BTreeMap<String, u64>>,
     divergence: Arc<Divergence>,
 }
 
@@ -73,8 +75,17 @@ impl ClusterStatus {
         disk: Arc<DiskMonitor>,
         rules: Arc<Rules>,
         backup_problem: BackupProblem,
+        configured_settings: BTreeMap<String, u64>,
     ) -> Self {
-        ClusterStatus { cluster, reports, disk, rules, backup_problem, divergence: Arc::default() }
+        ClusterStatus {
+            cluster,
+            reports,
+            disk,
+            rules,
+            backup_problem,
+            configured_settings: configured_settings.into(),
+            divergence: Arc::default(),
+        }
     }
 
     /// Compares the replicas periodically, even if nobody asks for the status.
@@ -163,6 +174,9 @@ impl ClusterStatus {
         });
         let RulesHealth { lag_ms: rules_lag_ms, notification_problems, lagging_tenants } =
             self.rules.health();
+        let mut warnings = Vec::from_iter(about_past_revert(&self.cluster));
+        warnings.extend(lagging_tenants);
+        warnings.extend(about_configuration(&name, &self.configured_settings, membership.settings));
         StatusResponse {
             shards,
             cores: vec![CoreStatus {
@@ -182,7 +196,7 @@ impl ClusterStatus {
                 .into_iter()
                 .map(|edge| EdgeStatus { core: name.clone(), ..edge })
                 .collect(),
-            warnings: about_past_revert(&self.cluster).into_iter().chain(lagging_tenants).collect(),
+            warnings,
             ..StatusResponse::default()
         }
     }

@@ -1,10 +1,11 @@
 //! Warnings for operators. Each one says what to do, and recommends only commands that work in the
 //! present state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_admin_proto::{CoreStatus, DiskStatus, LossStatus, ShardStatus, StatusResponse};
 use tributary_metadata::{Settings, id_text};
+use tributary_model::Duration;
 use tributary_raft::Cluster;
 
 use super::readiness::{best_survivor, can_be_rebuilt, can_change, group_that_needs, has_quorum};
@@ -31,6 +32,32 @@ pub(super) fn warnings(cluster: &Cluster, status: &StatusResponse) -> Vec<String
     }
     warnings.extend(about_machines(cluster, &status.cores));
     warnings
+}
+
+/// A cluster never takes over the settings in the file of a core, since that may be an old one.
+///
+/// The commands come in an order in which each is accepted. A coarser resolution may never be kept
+/// for a shorter time than a finer one, and by their names the coarser ones come first.
+pub(super) fn about_configuration(
+    core: &str,
+    configured: &BTreeMap<String, u64>,
+    in_use: Settings,
+) -> impl Iterator<Item = String> {
+    let differing = in_use.by_name().into_iter().filter_map(|(name, in_use_ms)| {
+        let wanted_ms = *configured.get(&name).filter(|ms| **ms != in_use_ms)?;
+        Some((name, wanted_ms, in_use_ms))
+    });
+    let (longer, shorter): (Vec<_>, Vec<_>) =
+        differing.partition(|(_, wanted_ms, in_use_ms)| wanted_ms > in_use_ms);
+    longer.into_iter().chain(shorter.into_iter().rev()).map(move |(name, wanted_ms, in_use_ms)| {
+        let [wanted, in_use] = [wanted_ms, in_use_ms].map(Duration::ms);
+        let deletes = name.starts_with("store.retention.") && wanted_ms < in_use_ms;
+        let (effect, flag) =
+            if deletes { (", which deletes older data", " --force") } else { ("", "") };
+        format!(
+            "the configuration of {core} sets {name} to {wanted}, but the cluster has {in_use}: correct the configuration, or run 'tributary ctl settings set {name} {wanted}{flag}'{effect}"
+        )
+    })
 }
 
 fn about_shards(
@@ -175,4 +202,32 @@ fn about_lost_quorum(cluster: &Cluster, status: &StatusResponse) -> String {
     format!(
         "the cluster has no quorum: start the cores that are down. If their data is lost for good, {way_out}"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_runtime::DAY_MS;
+
+    use super::*;
+
+    /// The arguments of the commands that change the retention of raw windows and hourly rollups.
+    fn commands(in_use_days: [u64; 2], configured_days: [u64; 2]) -> Vec<String> {
+        let named = |days: [u64; 2]| {
+            let names = ["raw", "hours"].map(|name| format!("store.retention.{name}"));
+            BTreeMap::from_iter(names.into_iter().zip(days.map(|days| days * DAY_MS as u64)))
+        };
+        let in_use = Settings::from_names(&named(in_use_days));
+        let command = |warning: String| {
+            let quoted = warning.split('\'').nth(1).unwrap();
+            quoted.replace("tributary ctl settings set store.retention.", "")
+        };
+        about_configuration("core-1", &named(configured_days), in_use).map(command).collect()
+    }
+
+    #[test]
+    fn commands_for_differing_settings_never_keep_rollups_for_less_time_than_windows() {
+        assert_eq!(commands([10, 20], [10, 20]), [""; 0]);
+        assert_eq!(commands([10, 20], [30, 40]), ["hours 40d", "raw 30d"]);
+        assert_eq!(commands([30, 40], [10, 20]), ["raw 10d --force", "hours 20d --force"]);
+    }
 }
