@@ -15,6 +15,8 @@ clusterDomain: cluster.local
 # Fields of the configuration file for all pods (docs/reference/configuration.md). They override those that the chart
 # sets. A change restarts the pods one after the other.
 config: {}
+# Whether `helm upgrade` first runs `tributary check` on the new configuration in a Job, and fails if that refuses it.
+checkConfig: true
 
 # Whether clients need an API key. Without API keys, everyone who reaches the ports has an operator's permissions.
 requireApiKeys: true

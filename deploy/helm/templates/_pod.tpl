@@ -11,19 +11,10 @@ that the caller can add the arguments, ports and probes. Takes the root context,
 {{- $ownCertificate := and $.Values.tls.enabled $.Values.tls.secretName -}}
 serviceAccountName: {{ $name }}-{{ $role }}
 automountServiceAccountToken: {{ or $.Values.core.enabled $.Values.kubernetesAttributes }}
-enableServiceLinks: false
-securityContext: {{- toYaml $.Values.podSecurityContext | nindent 2 }}
-{{- with $.Values.image.pullSecrets }}
-imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- with $values.affinity }}
+affinity: {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- range $field := list "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
-{{- with get $values $field }}
-{{ $field }}: {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- end }}
-volumes:
-  - name: config
-    configMap: { name: {{ $name }}-{{ $role }} }
+{{ include "tributary.podBasics" (list $ $role) }}
   - name: token
     {{- if $.Values.core.enabled }}
     projected:
@@ -46,13 +37,7 @@ volumes:
   {{- end }}
 containers:
   - name: tributary
-    image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
-    imagePullPolicy: {{ $.Values.image.pullPolicy }}
-    securityContext:
-      allowPrivilegeEscalation: false
-      readOnlyRootFilesystem: true
-      capabilities: { drop: [ALL] }
-    terminationMessagePolicy: FallbackToLogsOnError
+    {{- include "tributary.containerBasics" $ | nindent 4 }}
     resources: {{- toYaml $values.resources | nindent 6 }}
     env:
       - name: POD_IP
@@ -78,6 +63,42 @@ containers:
       {{- with $values.volumeMounts }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
+{{- end }}
+
+{{/* Where and as whom the pods of a role run. It ends inside of the list of volumes. */}}
+{{- define "tributary.podBasics" -}}
+{{- $ := first . }}
+{{- $values := get $.Values (last .) -}}
+enableServiceLinks: false
+securityContext: {{- toYaml $.Values.podSecurityContext | nindent 2 }}
+{{- with $.Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- range $field := list "priorityClassName" "nodeSelector" "tolerations" }}
+{{- with get $values $field }}
+{{ $field }}: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+volumes:
+  - name: config
+    downwardAPI:
+      items:
+        - { path: config.yaml, fieldRef: { fieldPath: "metadata.annotations['tributary/config']" } }
+{{- end }}
+
+{{- define "tributary.containerBasics" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end }}
+
+{{/* A pod has its configuration in an annotation, so that no later revision can change it, as it could a ConfigMap. */}}
+{{- define "tributary.configAnnotation" -}}
+tributary/config: | {{- include "tributary.config" . | nindent 2 }}
 {{- end }}
 
 {{/* The arguments that every pod of a role has. */}}

@@ -10,6 +10,7 @@ spec:
   template:
     metadata:
       labels: {{- include "tributary.selector" (list . "drain") | nindent 8 }}
+      annotations: {{- include "tributary.configAnnotation" (list . "edge") | nindent 8 }}
     spec:
       restartPolicy: OnFailure
       {{- include "tributary.pod" (list . "edge" (list (dict "name" "data" "persistentVolumeClaim" $claim))) | nindent 6 }}

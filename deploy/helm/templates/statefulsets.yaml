@@ -8,13 +8,19 @@ kube-proxy sends nothing to a pod that is not ready. Both roles wait, so that th
 {{- $values := get $.Values $role }}
 {{- $isCore := eq $role "core" }}
 {{- $selector := include "tributary.selector" (list $ $role) }}
-{{- $config := include "tributary.config" (list $ $role) }}
+{{- /* Pods of 0.1.0 mount a ConfigMap. It stays as it is until an upgrade finds that they are gone. */}}
+{{- $fullName := printf "%s-%s" (include "tributary.name" $) $role }}
+{{- with lookup "v1" "ConfigMap" $.Release.Namespace $fullName }}
+{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace $fullName }}
+{{- $isRolling := ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set) }}
+{{- if or $isRolling (dig "spec" "template" "metadata" "annotations" "checksum/config" "" $set) }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "tributary.metadata" (list $ $role $role) | nindent 2 }}
-data:
-  config.yaml: | {{- $config | nindent 4 }}
+data: {{- toYaml .data | nindent 2 }}
+{{- end }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -26,12 +32,14 @@ spec:
   serviceName: {{ include "tributary.name" $ }}-{{ $role }}-pods
   {{- /* After an outage, no core becomes ready until a quorum of them runs. */}}
   podManagementPolicy: Parallel
+  {{- /* Without the field rollingUpdate, a pod that a rollout has not reached is created again with its own revision. */}}
+  updateStrategy: { type: RollingUpdate, rollingUpdate: null }
   selector:
     matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
       labels: {{- merge (fromYaml $selector) $values.podLabels | toYaml | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (sha256sum $config)) $values.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- merge (include "tributary.configAnnotation" (list $ $role) | fromYaml) $values.podAnnotations | toYaml | nindent 8 }}
     spec:
       terminationGracePeriodSeconds: {{ $isCore | ternary $values.terminationGracePeriodSeconds (add $values.shutdownTimeoutSeconds 30) | add $preStopSeconds }}
       topologySpreadConstraints:

@@ -47,9 +47,8 @@ def test_scaling_and_declarations_leave_the_pod_templates_unchanged():
 )
 def test_file_is_configured_and_mounted_only_for_its_role(example, role, folder):
     objects = template("-f", CHART / f"examples/{example}.yaml").stdout.split("\n---\n")
-    [config] = [text for text in objects if f"{folder}/" in text]
-    [pods] = [text for text in objects if f"mountPath: {folder}" in text]
-    assert f"kind: ConfigMap\nmetadata:\n  name: tributary-{role}\n" in config
+    [pods] = [text for text in objects if folder in text]
+    assert f"{folder}/" in pods and f"mountPath: {folder}" in pods
     assert f"kind: StatefulSet\nmetadata:\n  name: tributary-{role}\n" in pods
 
 
@@ -60,6 +59,13 @@ def test_service_has_the_fields_that_its_type_allows(role, name, kind):
     service = manifest("Service", name, f"--set-json={role}.service={json.dumps(values)}")
     assert ("externalTrafficPolicy: Local" in service) == (kind != "ClusterIP")
     assert ('loadBalancerSourceRanges: ["192.0.2.0/24"]' in service) == (kind == "LoadBalancer")
+
+
+def test_configuration_is_checked_only_by_an_upgrade():
+    assert "kind: Job" not in template().stdout
+    job = manifest("Job", "check-edge-config", "--is-upgrade", "--set=config.edge.max_span_age=1h")
+    assert "max_span_age: 1h" in job
+    assert "kind: Job" not in template("--is-upgrade", "--set=checkConfig=false").stdout
 
 
 def test_load_balancer_keeps_a_client_on_one_edge_by_default():

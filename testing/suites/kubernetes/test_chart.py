@@ -11,5 +11,5 @@ def test_api_server_accepts_the_objects_as_restricted(example, tmp_path):
     with Release(tmp_path, {}) as release:
         # The cluster does not know the kind ServiceMonitor.
         flags = "-n", release.namespace, "-f", example, "--set", "edge.drain=0,serviceMonitor.enabled=false"
-        objects = processes.run(["helm", "template", "tributary", CHART, *flags]).stdout
+        objects = processes.run(["helm", "template", "tributary", CHART, "--is-upgrade", *flags]).stdout
         release.kubectl("create", "--dry-run=server", "--warnings-as-errors", "-f-", input=objects)

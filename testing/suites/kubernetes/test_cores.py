@@ -19,6 +19,39 @@ def test_rolling_upgrade_disturbs_no_client(release, archive, tmp_path):
         load.assert_undisturbed()
 
 
+def test_typo_in_the_values_and_a_crash_of_each_pod_leave_the_cluster_serving(release):
+    typo = "upgrade", "tributary", kubernetes.CHART, "--reuse-values", "--set", "config.edge.max_span_agee=1h"
+
+    def identities():
+        return {name: pod["metadata"]["uid"] for name, pod in release.pods().items() if "check" not in name}
+
+    def crash(name):
+        def restarts():
+            return release.get("pod", name)["status"]["containerStatuses"][0]["restartCount"]
+
+        before = restarts()
+        release.kill(name)
+        eventually(lambda: restarts() > before and is_ready(release.get("pod", name)), WAIT_SECONDS, every=1)
+
+    with Load(release, "A typo and crashes") as load:
+        before = identities()
+        refused = release.helm(*typo, fails=True)
+        assert "max_span_agee: there is no such field" in refused.stdout + refused.stderr
+        for name in before:
+            crash(name)
+            load.await_progress()
+        assert identities() == before
+
+        # Without the check, the rollout stops at the last pod, and the others keep their own configuration.
+        release.helm(*typo, "--no-hooks")
+        eventually(lambda: identities().get("tributary-core-2") not in (None, before["tributary-core-2"]), WAIT_SECONDS)
+        for name in ("tributary-core-0", "tributary-core-1", "tributary-edge-0"):
+            crash(name)
+        release.kubectl("delete", "pod", "tributary-core-0")
+        eventually(lambda: is_ready(release.get("pod", "tributary-core-0")), WAIT_SECONDS, every=1)
+        load.await_progress()
+
+
 def test_drain_of_each_node_disturbs_no_client(release):
     with Load(release, "Drain of each node") as load:
         for node in sorted({pod["spec"]["nodeName"] for pod in release.pods().values()}):
