@@ -7,6 +7,7 @@
 #   /etc/tributary                   config.yaml, which the operator edits, and service.env with the node's arguments
 #   /etc/tributary/proxy.env         HTTPS_PROXY and NO_PROXY, if the node has joined through a proxy. Only root can read it
 #   /etc/tributary/running           the checked copies of both that the service reads; last-good has the last healthy ones
+#   /etc/tributary/rolled-back.yaml  the last configuration with which the node did not start. A restart does not try it again
 #   /var/lib/tributary               the node's data folder
 #   /usr/lib/tributary               the archive of the Debian or RPM package, and this script. The service uses neither
 set -eu
@@ -56,6 +57,10 @@ have() { command -v "$1" >/dev/null 2>&1; }
 hash_of() { sha256sum <"$1" | cut -c1-64; }
 
 main() {
+    if [ "${1:-}" = --hook ]; then
+        run_hook "$2"
+        return
+    fi
     read_arguments "$@"
     if [ "$(id -u)" != 0 ]; then
         have sudo || die "only root can install a service: run this as root"
@@ -188,10 +193,15 @@ prepare() {
 
     [ -z "$join" ] || [ -e $etc/last-good/service.env ] || check_cores
     find_archive
-    # The cluster knows a release by this name. Terraform computes the same one.
-    release=$(say "$sha256" | cut -c1-16)
-    if [ -s "$work/config.yaml" ] && [ "$(cat "$work/config.yaml")" != "$default_config" ]; then
-        release=$release+$(hash_of "$work/config.yaml" | cut -c1-8)
+    name_release "$sha256" "$work/config.yaml"
+}
+
+# Sets `release` to the name by which the cluster knows the archive with the hash $1 and the configuration $2. Terraform computes
+# the same one.
+name_release() {
+    release=$(say "$1" | cut -c1-16)
+    if [ -s "$2" ] && [ "$(cat "$2")" != "$default_config" ]; then
+        release=$release+$(hash_of "$2" | cut -c1-8)
     fi
 }
 
@@ -315,7 +325,11 @@ unpack() {
 # Fails with the reason in `problem` unless the new program runs here, and accepts the configuration.
 check_release() {
     problem="the archive cannot be unpacked into $opt"
-    unpack || return
+    unpack && check_config
+}
+
+# Fails with the reason in `problem` unless the program in the folder `new` accepts the configuration in the work folder.
+check_config() {
     # shellcheck disable=SC2086 # lists of arguments
     problem=$(cd "$work" && "$new/bin/tributary" "$role" --config config.yaml $TRIBUTARY_LISTEN $TRIBUTARY_HOSTS --print-config 2>&1 >/dev/null) &&
         return
@@ -416,6 +430,7 @@ accept() {
     earlier=$(readlink $opt/good || true)
     mkdir -p $etc/last-good /usr/local/bin
     for folder in $etc $etc/last-good; do install -m 644 $etc/running/* "$folder"; done
+    rm -f $etc/rolled-back.yaml
     link "$new" $opt/good
     link $opt/good/bin/tributary /usr/local/bin/tributary
     [ ! -e $etc/machine.json ] || install_timer
@@ -507,7 +522,10 @@ upgrade() {
 
 has_same_files() { cmp -s "$work/config.yaml" "$1/config.yaml" && cmp -s "$work/service.env" "$1/service.env"; }
 
-go_back() { activate "$(readlink $opt/good)" $etc/last-good; }
+go_back() {
+    install -m 644 "$work/config.yaml" $etc/rolled-back.yaml
+    activate "$(readlink $opt/good)" $etc/last-good
+}
 
 # A node that is down or keeps crashing has nothing to wait for. It only leaves a release alone that is known to fail.
 acquire_lock() {
@@ -545,6 +563,87 @@ confirm() {
 give_up() {
     [ -z "$has_lock" ] || report --wait 1m report "$release" --failure "$problem" || true
     die "release $release has failed, and $1. The reason: $problem"
+}
+
+# The service runs these as root, with the variables of service.env. So `systemctl restart` and `reload` apply an edit of
+# config.yaml or say why not, and never change the release.
+run_hook() {
+    role=$TRIBUTARY_ROLE new=$(readlink $opt/current) join='' is_automatic=''
+    [ "$1" != before-start ] || hide_metadata_service
+    exec 9>/run/tributary-install.lock
+    if ! flock -n 9 || [ "$new" != "$(readlink $opt/good)" ] || [ ! -e $etc/last-good/service.env ]; then
+        [ "$1" != reload ] || die "an installation or an upgrade is under way: run this again once it has ended"
+        return 0
+    fi
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    case $1 in
+        before-start) take_edit ;;
+        after-start) keep_edit ;;
+        reload) reload ;;
+    esac
+}
+
+is_edited() { [ -e $etc/config.yaml ] && ! cmp -s $etc/config.yaml $etc/running/config.yaml; }
+
+# Copies the edited configuration into the work folder. Fails with the reason in `problem` unless it may be applied.
+check_edit() {
+    problem="Terraform manages this machine, and undoes the edit: change the input config of its module"
+    [ ! -e $etc/machine.json ] || return 1
+    cat $etc/config.yaml >"$work/config.yaml" && check_config || return 1
+    problem=$(check_new_files 2>&1) || { problem=${problem#install.sh: } && return 1; }
+}
+
+take_edit() {
+    restarts=$(systemctl show --value -p NRestarts tributary.service)
+    # The last attempt had an edit, and has ended before the node was ready.
+    if [ "$restarts" != 0 ] && ! cmp -s $etc/running/config.yaml $etc/last-good/config.yaml; then
+        install -m 644 $etc/running/config.yaml $etc/rolled-back.yaml
+        install -m 644 $etc/last-good/config.yaml $etc/running/
+    fi
+    is_edited || return 0
+    problem="it has failed before, and was rolled back. 'systemctl reload tributary' tries it again"
+    if ! cmp -s $etc/config.yaml $etc/rolled-back.yaml && check_edit; then
+        install -m 644 "$work/config.yaml" $etc/running/
+        say "Starting with the edited $etc/config.yaml."
+        return 0
+    fi
+    problem="$etc/config.yaml is not applied, and the node starts with its earlier configuration. The reason: $problem"
+    # The first attempt fails, so that `systemctl restart` does. systemd makes the next one after two seconds.
+    [ "$restarts" != 0 ] || die "$problem"
+    say "$problem" >&2
+}
+
+# The node has started with an edit, so a later upgrade goes back to that.
+keep_edit() {
+    ! cmp -s $etc/running/config.yaml $etc/last-good/config.yaml || return 0
+    cmp -s $etc/running/config.yaml $etc/config.yaml || return 0
+    install -m 644 $etc/running/config.yaml $etc/last-good/
+    name_release "${new##*/}" $etc/running/config.yaml
+    report report "$release" 2>/dev/null || true
+}
+
+# The restart would end this script with the service, so a unit of its own carries it out.
+reload() {
+    is_edited || { say "$etc/config.yaml has not changed." && return 0; }
+    check_edit || die "$etc/config.yaml is not applied. The reason: $problem"
+    systemd-run --quiet --collect --unit tributary-reload /bin/sh $opt/good/install.sh --archive $opt/good/tributary.tar.gz
+    say "The node restarts with the edited $etc/config.yaml. 'journalctl -u tributary-reload' shows the outcome."
+}
+
+# The identity of an edge's machine can read the join token, so the node's user must not get it from the metadata service. On
+# Google Cloud the same address serves DNS, on port 53. systemd-networkd leaves alone what has the protocol `kernel`.
+hide_metadata_service() {
+    [ "$role" = edge ] && [ -e $etc/machine.json ] || return 0
+    user=$(id -u tributary) metadata=169.254.169.254 table=169
+    # A socket that is bound to a device ignores a prohibition. So its packets get a route that ends on this machine.
+    for device in /sys/class/net/*; do
+        ip route append local $metadata dev "${device##*/}" table $table protocol kernel 2>/dev/null || true
+    done
+    set -- uidrange "$user-$user" to $metadata ipproto tcp dport 54-65534 protocol kernel
+    ip rule show uidrange "$user-$user" | grep -q prohibit ||
+        { ip rule add priority 100 "$@" table $table && ip rule add priority 101 "$@" prohibit; } ||
+        say "The user tributary can reach the metadata service, and so read the join token. Install iproute2." >&2
 }
 
 # Hands a machine of Terraform over to the timer, which also installs its node.

@@ -13,7 +13,7 @@ from testing.harness.waiting import eventually
 
 # The release of Debian and the packages of each kind of machine. On-premises machines have no Python.
 IMAGES = {
-    "cloud": ("trixie", "curl,ca-certificates,python3,e2fsprogs"),
+    "cloud": ("trixie", "curl,ca-certificates,python3,e2fsprogs,iproute2"),
     "on-premises": ("bookworm", "curl,sudo,rpm"),
     "ssh": ("bookworm", "curl,sudo,python3,openssh-server"),
     "old": ("bullseye", "wget,sudo"),
@@ -137,7 +137,7 @@ class Machine:
     def boot(self):
         options = f"--detach --name {self.id} --hostname {self.name} --systemd always --no-hosts --dns none {LIMITS}"
         options += f" --network ns:/run/netns/{self.id} --memory {self.memory}"
-        options += " --cap-add SYS_ADMIN --security-opt seccomp=unconfined"
+        options += " --cap-add SYS_ADMIN,NET_ADMIN --security-opt seccomp=unconfined"
         options += f" --device {':'.join(self.disk)}" if self.disk else ""
         run([*self.site.podman, "run", *options.split(), "--rootfs", self.root, "/sbin/init"])
         eventually(lambda: self.sh("systemctl is-active basic.target") == "active")

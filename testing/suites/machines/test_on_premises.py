@@ -5,6 +5,7 @@ import re
 import pytest
 
 from testing.harness import processes, tools, write_file
+from testing.harness.client import CALLS
 from testing.harness.waiting import eventually
 from testing.suites.machines.machine import GATEWAY, Machine, run, send_and_await
 
@@ -50,6 +51,11 @@ def test_an_edge_on_debian_11_is_installed_restarted_upgraded_and_uninstalled(co
     def assert_works(name):
         send_and_await([core.client(edge.address)], core.client(CORE), name)
 
+    def restart_is_refused(reason):
+        edge.sh("systemctl restart tributary", fails=True)
+        assert reason in edge.log().rpartition("is not applied")[2]
+        assert_works(reason.replace(" ", "-"))
+
     operator = core.client(CORE, key=core.sh("cat /var/lib/tributary/operator.key"))
     memory_bytes = operator.counters_by("tributary_memory_limit_bytes", "limit")["total"]
     assert memory_bytes == (8 << 30) * 90 // 100, "the limits must follow the machine's memory"
@@ -74,11 +80,37 @@ def test_an_edge_on_debian_11_is_installed_restarted_upgraded_and_uninstalled(co
         f"echo 'listen: {{ tls: {{ cert_file: /srv, key_file: /srv }} }}' > {CONFIG}; {INSTALL}", fails=True
     )
     assert "run again" in output and "cannot read /srv" in output
-    edge.sh(f"systemctl restart tributary && : > {CONFIG}")
+    restart_is_refused("rolled back")
+
+    # A restart and a reload apply an edit, or fail with the reason and leave the node its earlier configuration.
+    before = edge.process_id()
+    edge.sh(f"echo 'edge: {{ windw: 5s }}' > {CONFIG}; systemctl reload tributary", fails=True)
+    assert "no such field" in edge.log() and edge.process_id() == before
+    restart_is_refused("no such field")
+    # This one passes the check, and fails when the node starts.
+    edge.sh(f"echo 'listen: {{ tls: {{ cert_file: /mnt, key_file: /mnt }} }}' > {CONFIG}")
+    edge.sh("systemctl restart tributary", fails=True)
+    assert_works("after-a-failed-start")
+    for command in ("restart", "reload"):
+        text = f"edge: {{ external_labels: {{ applied_by: {command} }} }}"
+        edge.sh(f"echo '{text}' > {CONFIG}; systemctl {command} tributary")
+        eventually(lambda text=text: edge.sh("cat /etc/tributary/last-good/config.yaml") == text, every=1)
+        assert_works(command)
+        assert core.client(CORE).query(f'{CALLS}{{span_name="{command}", applied_by="{command}"}}')
+
+    # A setting of the cluster does not change with a file, and the status says how to change it.
+    core.sh(f"echo 'store: {{ retention: {{ raw: 90d }} }}' > {CONFIG}; systemctl restart tributary")
+    [advice] = eventually(lambda: re.findall("'(tributary ctl settings set .*?)'", core.sh("tributary ctl status")))
+    core.sh(advice)
+    assert "90d" in core.ctl("settings show") and "settings set" not in core.sh("tributary ctl status")
 
     # The script upgrades the core from an archive, and then the edge to the core's release.
     core.upload(archives.next(), "/root/next.tar.gz")
     core.sh(f"{INSTALL} --archive /root/next.tar.gz")
+    before = edge.sh("readlink /opt/tributary/current")
+    edge.sh(f": > {CONFIG}; systemctl reload tributary")
+    eventually(lambda: edge.sh("cat /etc/tributary/last-good/config.yaml") == "", every=1)
+    assert edge.sh("readlink /opt/tributary/current") == before, "a reload keeps the release"
     edge.sh(INSTALL, user="owner")
     assert edge.sh("readlink /opt/tributary/current") == core.sh("readlink /opt/tributary/current")
     assert "Nothing has changed" in edge.sh(INSTALL, user="owner")
