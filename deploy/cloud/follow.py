@@ -8,6 +8,7 @@ The first run installs the node, and tries again until its disk, its token and t
 import hashlib
 import json
 import os
+import pwd
 import socket
 import subprocess
 import sys
@@ -26,14 +27,16 @@ RELEASES = "/opt/tributary/releases"
 INSTALL = "/opt/tributary/good/install.sh"
 # An archive is fetched once, also while its node waits for the upgrade lock or the release has failed.
 FETCHED = "/opt/tributary/published.tar.gz"
-SSH_FOLDER = "/home/admin/.ssh"
+MACHINE_FILE = "/etc/tributary/machine.json"
+# The user that an image creates for SSH: `admin` on Debian, `ubuntu` or `ec2-user` elsewhere.
+SSH_USER_ID = 1000
 RETRY_SECONDS = 3
 # Each attempt of a restore sends thousands of requests to the bucket.
 RESTORE_RETRY_SECONDS = 120
 
 
 def main():
-    with open("/etc/tributary/machine.json") as file:
+    with open(MACHINE_FILE) as file:
         machine = json.load(file)
     printed = None
     while True:
@@ -52,9 +55,11 @@ def main():
 def follow(machine):
     cloud, name = CLOUDS[machine["cloud"]], machine["name"]
     settings = json.loads(cloud.read_object(machine, "settings.json"))
-    allow_ssh(settings["ssh_public_key"] or "")
+    if machine["cloud"] == "aws":
+        allow_ssh(settings["ssh_public_key"] or "")
     if name not in settings["machines"]:
         raise Failure(f"settings.json has no machine {name}")
+    use_own_bucket(machine, settings)
     disk.provide(settings["machines"][name]["disk"], DATA)
     store, cluster = secret_store.SecretStore(settings["access"]), settings["cluster"]
     try:
@@ -74,9 +79,25 @@ def follow(machine):
 
 def allow_ssh(key):
     """sshd also reads this second file, so the key that the cloud has installed stays as it is."""
-    if os.path.isdir(SSH_FOLDER):
-        with open(f"{SSH_FOLDER}/authorized_keys2", "w") as file:
-            print(key, file=file)
+    for user in pwd.getpwall():
+        if user.pw_uid == SSH_USER_ID and os.path.isdir(folder := f"{user.pw_dir}/.ssh"):
+            flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
+            with open(os.open(f"{folder}/authorized_keys2", flags, 0o644), "w") as file:
+                print(key, file=file)
+
+
+def use_own_bucket(machine, settings):
+    """Release 0.1.0 gave all cores the bucket of the first region, which they could not follow without that region."""
+    region = settings["machines"][machine["name"]]["region"]
+    bucket = settings.get("buckets", {}).get(region)
+    if bucket and bucket != machine["bucket"]:
+        own = machine | {"region": region, "bucket": bucket}
+        CLOUDS[machine["cloud"]].read_object(own, "settings.json")
+        with open(f"{MACHINE_FILE}.new", "w") as file:
+            json.dump(own, file)
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(f"{MACHINE_FILE}.new", MACHINE_FILE)
 
 
 def is_installed():

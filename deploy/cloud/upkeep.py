@@ -48,15 +48,23 @@ def operator_key(store, cluster, name):
     key = store.read(cluster["operator_key"]).get("key")
     if name == cluster["first"] and (not key or is_revoked(key, cluster["join"])):
         ctl("", "key", "recover")
-        with open(KEY_FILE) as new, open(f"{DATA}/ca.pem") as ca:
-            key = new.read().strip()
-            store.write(cluster["operator_key"], {"key": key, "ca": ca.read()})
+        key = publish_key(store, cluster)
         print("The secret store has a new operator key.")
+    if not key and os.path.exists(KEY_FILE):
+        # The secrets were lost with the first region, whose new core needs a token from this cluster.
+        key = publish_key(store, cluster)
     if not key:
         raise Failure(f"the secret store has no operator key yet, which {cluster['first']} puts there")
     # With this file, `tributary ctl` works on each core.
     with open(os.open(KEY_FILE, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:
         print(key, file=file)
+    return key
+
+
+def publish_key(store, cluster):
+    with open(KEY_FILE) as own, open(f"{DATA}/ca.pem") as ca:
+        key = own.read().strip()
+        store.write(cluster["operator_key"], {"key": key, "ca": ca.read()})
     return key
 
 

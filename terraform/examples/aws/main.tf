@@ -1,18 +1,21 @@
 # Three cores in one AWS region, and two edges in each of `edge_regions`.
 
 provider "aws" {
-  region = "eu-west-1"
+  region = var.region
 }
 
 module "cores" {
   source              = "../../modules/aws-cores"
   archive             = var.archive
-  regions             = [{ name = "eu-west-1" }]
-  allowed_cidrs       = merge(var.allowed_cidrs, values(module.edges)[*].source_cidrs...)
+  regions             = [{ name = var.region }]
+  allowed_cidrs       = var.allowed_cidrs
+  edge_cidrs          = merge(values(module.edges)[*].source_cidrs...)
   query_public        = true
   query_cidrs         = var.allowed_cidrs
   deletion_protection = var.deletion_protection
+  backup              = { region = var.backup_region }
   restore_url         = var.restore_url
+  restore_accept_loss = var.restore_accept_loss
 }
 
 module "edges" {

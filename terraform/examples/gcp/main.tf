@@ -7,12 +7,15 @@ provider "google" {
 module "cores" {
   source              = "../../modules/gcp-cores"
   archive             = var.archive
-  regions             = [{ name = "europe-west1" }]
-  allowed_cidrs       = merge(var.allowed_cidrs, values(module.edges)[*].source_cidrs...)
+  regions             = [{ name = var.region }]
+  allowed_cidrs       = var.allowed_cidrs
+  edge_cidrs          = merge(values(module.edges)[*].source_cidrs...)
   query_public        = true
   query_cidrs         = var.allowed_cidrs
   deletion_protection = var.deletion_protection
+  backup              = { region = var.backup_region }
   restore_url         = var.restore_url
+  restore_accept_loss = var.restore_accept_loss
 }
 
 module "edges" {

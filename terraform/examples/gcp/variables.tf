@@ -13,6 +13,18 @@ variable "allowed_cidrs" {
   type        = map(string)
 }
 
+variable "region" {
+  description = "The region of the cores."
+  type        = string
+  default     = "europe-west1"
+}
+
+variable "backup_region" {
+  description = "The region of the backup. By default it is another one of the same continent."
+  type        = string
+  default     = null
+}
+
 variable "edge_regions" {
   description = "The regions that have edges."
   type        = set(string)
@@ -29,4 +41,10 @@ variable "restore_url" {
   description = "The output backup_url of an earlier cluster."
   type        = string
   default     = null
+}
+
+variable "restore_accept_loss" {
+  description = "Whether the backup is restored although it has a gap."
+  type        = bool
+  default     = false
 }

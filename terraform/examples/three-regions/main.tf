@@ -15,6 +15,24 @@ variable "allowed_cidrs" {
   type        = map(string)
 }
 
+variable "aws_regions" {
+  description = "The regions of the cores on AWS. The first one has the secrets. Avoid us-east-1, without which IAM cannot be changed."
+  type        = list(string)
+  default     = ["eu-west-1", "us-east-2"]
+}
+
+variable "gcp_region" {
+  description = "The region of the core on Google Cloud."
+  type        = string
+  default     = "us-west1"
+}
+
+variable "backup_region" {
+  description = "The AWS region of the backup."
+  type        = string
+  default     = "eu-central-1"
+}
+
 variable "deletion_protection" {
   description = "Apply `false` before you replace or destroy a core."
   type        = bool
@@ -27,8 +45,14 @@ variable "restore_url" {
   default     = null
 }
 
+variable "restore_accept_loss" {
+  description = "Whether the backup is restored although it has a gap."
+  type        = bool
+  default     = false
+}
+
 provider "aws" {
-  region = "eu-west-1"
+  region = var.aws_regions[0]
 }
 
 provider "google" {
@@ -38,9 +62,11 @@ provider "google" {
 module "cores" {
   source              = "../../modules/aws-cores"
   archive             = var.archive
-  regions             = [for name in ["eu-west-1", "us-east-1"] : { name = name, machines = { count = 1 } }]
+  regions             = [for name in var.aws_regions : { name = name, machines = { count = 1 } }]
   gcp_cores           = module.gcp_cores.cores
+  backup              = { region = var.backup_region }
   restore_url         = var.restore_url
+  restore_accept_loss = var.restore_accept_loss
   edge_accounts       = [var.project]
   allowed_cidrs       = var.allowed_cidrs
   query_public        = true
@@ -51,7 +77,7 @@ module "cores" {
 module "gcp_cores" {
   source              = "../../modules/gcp-cores"
   archive             = var.archive
-  regions             = [{ name = "us-west1", machines = { count = 1 } }]
+  regions             = [{ name = var.gcp_region, machines = { count = 1 } }]
   aws_cores           = module.cores.for_gcp_cores
   allowed_cidrs       = var.allowed_cidrs
   query_public        = true

@@ -81,16 +81,36 @@ resource "aws_vpc_security_group_ingress_rule" "nodes" {
   to_port           = local.ports[each.value[2]].number
 }
 
+resource "aws_vpc_security_group_ingress_rule" "edges" {
+  for_each          = { for rule in setproduct(var.regions[*].name, keys(var.edge_cidrs), keys(local.ports)) : join(" ", rule) => rule }
+  region            = each.value[0]
+  security_group_id = module.region[each.value[0]].security_group_id
+  description       = each.value[1]
+  cidr_ipv4         = var.edge_cidrs[each.value[1]]
+  ip_protocol       = local.ports[each.value[2]].protocol
+  from_port         = local.ports[each.value[2]].number
+  to_port           = local.ports[each.value[2]].number
+
+  # An address that moves here from allowed_cidrs must lose its old rule first.
+  depends_on = [aws_vpc_security_group_ingress_rule.nodes]
+}
+
 module "instances" {
   source              = "../internal/aws-instances"
   for_each            = module.inputs.regions
   layout              = each.value
   parts               = module.region[each.key].parts
-  release             = module.release.machines
+  release             = module.release.machines[each.key]
   deletion_protection = var.deletion_protection
 
   depends_on = [
     module.fixed, module.region, module.release,
     aws_vpc_security_group_ingress_rule.nodes, aws_iam_role_policy.cores, aws_iam_role_policy.edges, aws_iam_role_policy.gcp_cores,
   ]
+}
+
+module "guard" {
+  source       = "../internal/guard"
+  is_protected = var.deletion_protection
+  depends_on   = [module.instances, aws_vpc_security_group_ingress_rule.edges]
 }

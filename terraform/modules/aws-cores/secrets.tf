@@ -65,6 +65,11 @@ resource "aws_iam_role" "edges" {
       }],
     )
   })
+
+  # The name has the first region, which another one may have replaced.
+  lifecycle {
+    ignore_changes = [name]
+  }
 }
 
 resource "aws_iam_role_policy" "edges" {
@@ -96,6 +101,11 @@ resource "aws_iam_role" "gcp_cores" {
       Condition = { StringEquals = { "accounts.google.com:sub" = var.gcp_cores.service_account, "accounts.google.com:oaud" = "${var.name}-core" } }
     }]
   })
+
+  # The name has the first region, which another one may have replaced.
+  lifecycle {
+    ignore_changes = [name]
+  }
 }
 
 resource "aws_iam_role_policy" "gcp_cores" {

@@ -6,6 +6,7 @@ locals {
   cluster   = local.is_first ? module.cluster[0].for_cores : var.aws_cores.cluster
   query_url = "https://${module.region[local.first].host}:9090"
   sources   = merge({ for name, core in local.cluster.cores : name => "${core.address}/32" }, var.allowed_cidrs)
+  tcp_ports = var.open_port_443 ? ["7444", "443"] : ["7444"]
 
   # Whether the cluster has its secrets and its backup here, and not on AWS.
   is_first = var.aws_cores == null
@@ -87,7 +88,27 @@ resource "google_compute_firewall" "nodes" {
 
   allow {
     protocol = "tcp"
-    ports    = var.open_port_443 ? ["7444", "443"] : ["7444"]
+    ports    = local.tcp_ports
+  }
+}
+
+resource "google_compute_firewall" "edges" {
+  for_each                = { for name, layout in module.inputs.regions : name => layout if length(var.edge_cidrs) > 0 }
+  name                    = "${each.value.prefix}-edges"
+  project                 = module.region[each.key].network.project
+  network                 = module.region[each.key].network.id
+  priority                = 900
+  source_ranges           = values(var.edge_cidrs)
+  target_service_accounts = [module.release.service_account.email]
+
+  allow {
+    protocol = "udp"
+    ports    = ["7443"]
+  }
+
+  allow {
+    protocol = "tcp"
+    ports    = local.tcp_ports
   }
 }
 
@@ -96,7 +117,7 @@ module "instances" {
   for_each            = module.inputs.regions
   layout              = each.value
   parts               = module.region[each.key].parts
-  release             = module.release.machines
+  release             = module.release.machines[each.key]
   deletion_protection = var.deletion_protection
 
   depends_on = [
@@ -104,4 +125,10 @@ module "instances" {
     google_compute_firewall.nodes, google_secret_manager_secret_iam_member.cores, google_secret_manager_secret_iam_member.aws_edges,
     google_storage_bucket_iam_member.backup, google_iam_workload_identity_pool_provider.aws,
   ]
+}
+
+module "guard" {
+  source       = "../internal/guard"
+  is_protected = var.deletion_protection
+  depends_on   = [module.instances, google_compute_firewall.edges]
 }

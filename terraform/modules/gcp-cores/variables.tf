@@ -86,6 +86,13 @@ variable "query_cidrs" {
   nullable    = false
 }
 
+variable "edge_cidrs" {
+  description = "Like `allowed_cidrs`, for the output `source_cidrs` of edges in the same state. The cores are created without waiting for these."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
 variable "query_public" {
   description = "Whether the load balancers for queries face the internet."
   type        = bool

@@ -24,6 +24,14 @@ module "region" {
   service_account = module.release.service_account.email
 }
 
+module "names" {
+  source     = "../internal/edge-names"
+  disks      = { for node, parts in module.region.parts : node => parts.disk_id }
+  balancer   = module.region.balancer_identity
+  dns_names  = var.dns_names
+  tls_secret = var.tls_secret
+}
+
 module "settings" {
   source  = "../internal/settings"
   release = module.inputs.release
@@ -42,6 +50,6 @@ module "instances" {
   source     = "../internal/gcp-instances"
   layout     = module.inputs.regions[var.region]
   parts      = module.region.parts
-  release    = module.release.machines
+  release    = module.release.machines[var.region]
   depends_on = [module.region, module.release]
 }

@@ -23,7 +23,16 @@ from testing.suites.machines.clouds.distance import distant
 from testing.suites.machines.clouds.google_apis import OWNER
 from testing.suites.machines.clouds.network import LINK_PORT
 from testing.suites.machines.clouds.stand_ins import PROJECT, State
-from testing.suites.machines.machine import GATEWAY, PATIENCE_SECONDS, ip, is_private, run, send_and_await, tls_client
+from testing.suites.machines.machine import (
+    GATEWAY,
+    PATIENCE_SECONDS,
+    ip,
+    is_private,
+    once_up,
+    run,
+    send_and_await,
+    tls_client,
+)
 
 AWS_ACCOUNT = "123456789012"
 # The region of each example's cores, and that of its edges.
@@ -54,26 +63,35 @@ def programs():
     return [tools.venv("awscli", ["awscli==1.46.3"]), gcloud / "conda/bin"]
 
 
+def readme_commands(heading):
+    """The blocks of commands under a heading."""
+    section = (ROOT / "terraform/README.md").read_text().split(f"\n{heading}\n")[1].split("\n##")[0]
+    return re.findall(r"```sh\n(.*?)```", section, re.S)
+
+
+def as_operator(deployment, programs, example, script):
+    """Runs commands in the folder of an example, with the real command line tools. Returns their output."""
+    hosts = deployment.apis.files("operator")["/etc/hosts"]
+    hosts += "".join(f"{address} {host}\n" for host, address in deployment.network.balancers.items())
+    run(["mount", "--bind", write_file(deployment.site.folder, "hosts", hosts), "/etc/hosts"])
+    folders = *programs, os.path.dirname(example.program), os.path.dirname(deployment.archives.program)
+    environment = {name: value for name, value in example.environment.items() if "PROXY" not in name} | {
+        "PATH": ":".join(map(str, [*folders, os.environ["PATH"]])),
+        "CLOUDSDK_AUTH_ACCESS_TOKEN": OWNER,
+        "CLOUDSDK_CORE_CUSTOM_CA_CERTS_FILE": deployment.apis.ca,
+        "CLOUDSDK_CORE_CHECK_GCE_METADATA": "false",
+    }
+    return run(["bash", "-ec", script], cwd=example.folder, env=environment).stdout
+
+
 @pytest.mark.long(minutes=3)
 @pytest.mark.parametrize("cloud", ["aws", "gcp"])
 def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(programs, site, archives, cloud):
     deployment = Deployment(site, archives)
     example, network = deployment.example(cloud, allowed_cidrs=OPERATOR), deployment.network
     deployment.apply(example)
-    hosts = deployment.apis.files("operator")["/etc/hosts"]
-    hosts += "".join(f"{address} {host}\n" for host, address in network.balancers.items())
-    run(["mount", "--bind", write_file(site.folder, "hosts", hosts), "/etc/hosts"])
-    folders = *programs, os.path.dirname(example.program), os.path.dirname(archives.program), os.environ["PATH"]
-    environment = {name: value for name, value in example.environment.items() if "PROXY" not in name} | {
-        "PATH": ":".join(map(str, folders)),
-        "CLOUDSDK_AUTH_ACCESS_TOKEN": OWNER,
-        "CLOUDSDK_CORE_CUSTOM_CA_CERTS_FILE": deployment.apis.ca,
-        "CLOUDSDK_CORE_CHECK_GCE_METADATA": "false",
-    }
     # The first block writes the variables and applies them, as has been done here.
-    quick_start = (ROOT / "terraform/README.md").read_text().split("## Quick start")[1].split("\n## ")[0]
-    script = "".join(re.findall(r"```sh\n(.*?)```", quick_start, re.S)[1:])
-    printed = run(["bash", "-ec", script], cwd=example.folder, env=environment, timeout=300).stdout
+    printed = as_operator(deployment, programs, example, "".join(readme_commands("## Quick start")[1:]))
     web_ui = printed.split()[-1]
     assert '"service_name":"shop"' in printed
     assert "<title>" in run(["curl", "--fail", "--cacert", example.folder / "ca.pem", web_ui]).stdout
@@ -86,6 +104,83 @@ def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(progr
     assert network.open_ports() == expected
     site.connect("stranger", "198.19.254.200")
     assert network.open_ports("/run/netns/stranger") == set()
+    deployment.assert_settled_and_safe()
+
+
+@pytest.mark.long(minutes=10)
+@pytest.mark.parametrize(
+    ("cloud", "new", "backup"), [("aws", "eu-north-1", "eu-central-1"), ("gcp", "europe-north1", "europe-west4")]
+)
+def test_quick_start_recovers_from_the_loss_of_the_cores_region(programs, site, archives, cloud, new, backup):
+    deployment, lost = Deployment(site, archives), REGIONS[cloud][0]
+    example = deployment.example(cloud, allowed_cidrs=OPERATOR)
+    deployment.apply(example)
+    deployment.connect(example)
+    [endpoints] = example.outputs()["otlp_endpoints"].values()
+    deployment.regions_with_spans([endpoints], example, "first")
+    deployment.ctl("backup", "create")
+    edges, total = deployment.client(endpoints["http"]), f'sum({CALLS}{{service_name="load"}})'
+    before = {name: deployment.described[name] for name in deployment.names("edge")}
+
+    def send():
+        body = otlp.spans(100, "load", "GET /")
+        once_up(lambda: otlp.send(edges, body))
+
+    writes = Probe(send, 0.5)
+    eventually(lambda: sum(deployment.client(example.outputs()["query_url"]).query(total).values()) > 3000)
+    began = time.monotonic()
+    deployment.lose_region(lost)
+    with pytest.raises(AssertionError, match=r"region is lost|403"):
+        example.plan()
+
+    # The emulated clouds boot their machines when the test says so, which it has to do after the apply.
+    _, first, rest = readme_commands("### The region of the cores")
+    as_operator(deployment, programs, example, f"LOST={lost} NEW={new} BACKUP={backup}\n{first}")
+    deployment.apply(example)
+    applied = time.monotonic()
+    core = deployment.client(
+        as_operator(deployment, programs, example, rest.removeprefix("terraform apply\n")).split()[-1]
+    )
+    once_up(lambda: core.query(total))
+    print(f"After the loss, the apply ended in {applied - began:.0f} s, a query in {time.monotonic() - began:.0f} s")
+    sent = 100 * len(writes.successes)
+    eventually(lambda: sum(core.query(total).values()) > sent, PATIENCE_SECONDS, every=2)
+    print(f"The edges had delivered their backlog after {time.monotonic() - began:.0f} s")
+    deployment.connect(example)
+    releases = "--cores", example.outputs()["release"]
+    deployment.tributary("ctl", "upgrade", "status", "--wait", *releases)
+    writes.stop()
+    core.await_total(total, 100 * len(writes.successes))
+    assert not writes.failures and {name: deployment.described[name] for name in before} == before
+    eventually(lambda: not core.api("query", query=total).get("warnings"), PATIENCE_SECONDS, every=2)
+    deployment.clouds.recover_region(lost)
+    for path, resource in deployment.clouds.google.resources.items():
+        if lost in path and resource.get("deletionProtection"):
+            resource["deletionProtection"] = False
+    # The providers are installed already.
+    _init, destroy = readme_commands("### When the region is back")[0].splitlines()
+    as_operator(deployment, programs, example, f"LOST={lost}; {destroy} -auto-approve")
+    deployment.assert_settled_and_safe()
+
+
+@pytest.mark.long(minutes=12)
+def test_lost_first_of_three_regions_is_replaced(programs, site, archives):
+    deployment = Deployment(site, archives)
+    cores = deployment.example("three-regions", allowed_cidrs=OPERATOR)
+    deployment.apply(cores)
+    deployment.connect(cores)
+    cluster = deployment.ctl("status")["cluster"]
+    deployment.lose_region("eu-west-1")
+    survivors = {machine.name: machine.process_id() for machine in deployment.machines("")}
+    as_operator(deployment, programs, cores, "../../forget-region.sh eu-west-1")
+    deployment.apply(cores, aws_regions=["eu-north-1", "us-east-2"])
+    as_operator(deployment, programs, cores, "until . ../../connect.sh; do sleep 10; done")
+    eventually(lambda: len(deployment.ctl("status", core=1)["cores"]) == 4, PATIENCE_SECONDS, every=2)
+    deployment.tributary("ctl", "core", "remove", "core-eu-west-1-1", core=1)
+    deployment.connect(cores)
+    assert deployment.ctl("status")["cluster"] == cluster
+    assert {name: site.machines[name].process_id() for name in survivors} == survivors
+    deployment.ctl("backup", "create")
     deployment.assert_settled_and_safe()
 
 
@@ -133,7 +228,7 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
     edges.edit("edges", machines={"count": 1}, otlp_public=True, client_cidrs=OPERATOR)
     edges.edit("edges", config="edge: { window: 1s }").apply()
     deployment.apply(cores, allowed_cidrs=OPERATOR | edges.outputs()["source_cidrs"])
-    round_trips = {("eu-west-1", "us-east-1"): 90, ("us-east-1", "us-west1"): 80, ("eu-west-1", "us-west1"): 150}
+    round_trips = {("eu-west-1", "us-east-2"): 90, ("us-east-2", "us-west1"): 80, ("eu-west-1", "us-west1"): 150}
     placed = [(machine, deployment.described[machine.name].region) for machine in deployment.machines("")]
     site.enter_context(distant(placed, round_trips))
     deployment.connect(cores)
@@ -190,9 +285,9 @@ def test_protected_cluster_stays_and_a_destroyed_one_is_restored(site, archives,
     deployment.regions_with_spans(example.outputs()["otlp_endpoints"].values(), example, "earlier")
 
     before = example.resources().keys()
-    with pytest.raises(AssertionError, match=r"disableApiTermination|PREVENT"):
+    with pytest.raises(AssertionError, match="Apply deletion_protection = false"):
         example.destroy()
-    assert all("volume_attachment" in gone for gone in before - example.resources().keys())
+    assert example.resources().keys() == before
     example.apply(deletion_protection=False)
     backup, old_edges = example.outputs()["backup_url"], deployment.ctl("edge", "list")
     deployment.ctl("backup", "create")

@@ -13,6 +13,7 @@ from testing.suites.terraform.module import copy_tree
 
 # The region of the example's edges, and another one.
 REGIONS = {"aws": ("eu-central-1", "us-east-2"), "gcp": ("us-central1", "northamerica-northeast1")}
+IN_BUCKETS = r'\.(archive|settings)(\["first"])?$'
 
 
 @pytest.fixture(scope="module")
@@ -58,7 +59,7 @@ def test_later_plans_change_only_what_they_must(tmp_path, example, cloud):
 
     # A new archive changes only objects in buckets.
     changes = example.plan(archive=write_file(tmp_path, "new.tar.gz", "new"))
-    assert len(changes) >= 4 and all(address.endswith((".archive[0]", ".settings")) for address in changes)
+    assert len(changes) >= 4 and all(re.search(IN_BUCKETS, address) for address in changes)
 
     # A newer image and a newer boot script replace no machine.
     internal = example.folder / "../../modules/internal"
@@ -77,8 +78,10 @@ def test_later_plans_change_only_what_they_must(tmp_path, example, cloud):
         at for at, change in example.edit("edges", machines={"zones": zones}).plan().items() if change != "update"
     ]
     assert any("instance.this" in address for address in replaced)
-    assert all(f"edge-{first}-2" in address or address.endswith(".settings") for address in replaced)
-    example.edit("edges", machines={})
+    assert all(f"edge-{first}-2" in address or re.search(IN_BUCKETS, address) for address in replaced)
+    with pytest.raises(AssertionError, match=r"replaces\s+the\s+load\s+balancer"):
+        example.edit("edges", machines={}, otlp_public=False).plan()
+    example.edit("edges", otlp_public=True)
     with pytest.raises(AssertionError, match=r"cannot\s+change"):
         example.edit("cores", name="other").plan()
     home = next(machine.region for machine in before.values() if machine.region != first)
@@ -88,7 +91,7 @@ def test_later_plans_change_only_what_they_must(tmp_path, example, cloud):
 
     # Adding and removing a region leaves the others alone.
     for address in example.plan(edge_regions=[first, other]):
-        assert other in address or "firewall.nodes" in address
+        assert other in address or "firewall.edges" in address
     example.apply(edge_regions=[first, other])
     example.apply(edge_regions=[first])
     assert example.machines() == before
@@ -98,7 +101,7 @@ def test_later_plans_change_only_what_they_must(tmp_path, example, cloud):
     for resource, keeps_disk in (("instance_resource", True), ("disk_resource", False)):
         before = example.machines()
         replace = [getattr(before[name], resource)]
-        assert all(f'"{name}"' in address or address.endswith(".settings") for address in example.plan(replace))
+        assert all(f'"{name}"' in address or re.search(IN_BUCKETS, address) for address in example.plan(replace))
         example.apply(replace)
         after = example.machines()
         old, new = before.pop(name), after.pop(name)
@@ -115,6 +118,26 @@ def test_later_plans_change_only_what_they_must(tmp_path, example, cloud):
         assert example.clouds.aws("s3", first).get_bucket_versioning(Bucket=backup)["Status"] == "Enabled"
     else:
         assert [path.rpartition("/")[2] for path in example.clouds.google.resources] == [backup, backup]
+
+
+@pytest.mark.long(minutes=5)
+@pytest.mark.root("runs in a network namespace of its own")
+@pytest.mark.parametrize("cloud", REGIONS)
+def test_lost_region_of_the_edges_and_the_backup_is_replaced_and_later_destroyed(example, cloud):
+    lost, other = REGIONS[cloud]
+    example.apply(backup_region=lost)
+    cores = {name: machine for name, machine in example.machines().items() if name.startswith("core")}
+    example.clouds.lose_region(lost)
+    path = f"{example.program.removesuffix('/terraform')}:{example.environment['PATH']}"
+    tools.run(["../../forget-region.sh", lost], cwd=example.folder, env=example.environment | {"PATH": path})
+    example.apply(edge_regions=[other], backup_region=other)
+    machines = example.machines()
+    assert cores.items() <= machines.items() and len(machines) == 5 and example.plan() == {}
+
+    example.clouds.recover_region(lost)
+    example.terraform("destroy", "-auto-approve", f"-state=lost-{lost}.tfstate")
+    assert not json.loads((example.folder / f"lost-{lost}.tfstate").read_text())["resources"]
+    assert example.machines() == machines and example.plan() == {}
 
 
 @pytest.mark.long(minutes=2)

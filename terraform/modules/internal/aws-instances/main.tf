@@ -34,6 +34,11 @@ resource "aws_instance" "this" {
     http_put_response_hop_limit = 1
   }
 
+  # AWS starts the machine on another host if its own fails.
+  maintenance_options {
+    auto_recovery = "default"
+  }
+
   # A change of any of these would stop all machines at once. It reaches a machine when that one is replaced.
   lifecycle {
     ignore_changes       = [ami, instance_type, ebs_optimized, user_data, root_block_device]
@@ -49,6 +54,23 @@ resource "aws_volume_attachment" "data" {
   volume_id    = var.parts[each.key].volume
   instance_id  = aws_instance.this[each.key].id
   skip_destroy = true
+}
+
+# AWS reboots a machine whose operating system has not responded for three minutes. It keeps its disks and its addresses.
+resource "aws_cloudwatch_metric_alarm" "hung" {
+  for_each            = toset(var.layout.nodes)
+  region              = var.layout.region
+  alarm_name          = "${var.parts[each.key].tags.Name}-hung"
+  namespace           = "AWS/EC2"
+  metric_name         = "StatusCheckFailed_Instance"
+  dimensions          = { InstanceId = aws_instance.this[each.key].id }
+  statistic           = "Minimum"
+  period              = 60
+  evaluation_periods  = 3
+  comparison_operator = "GreaterThanThreshold"
+  threshold           = 0
+  alarm_actions       = ["arn:${split(":", aws_instance.this[each.key].arn)[1]}:automate:${var.layout.region}:ec2:reboot"]
+  tags                = var.layout.tags
 }
 
 output "ids" {

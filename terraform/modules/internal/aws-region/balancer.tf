@@ -8,7 +8,8 @@ locals {
   backend     = merge(local.ports, { health = local.health_port })
 
   # The provider replaces a balancer that loses a subnet, and the new one has a name that no certificate has.
-  balancer_zones = concat(terraform_data.default_zones.input, local.zones)
+  balancer_zones   = concat(terraform_data.default_zones.input, local.zones)
+  balancer_subnets = [for zone, subnet in local.subnets : subnet.id if contains(local.balancer_zones, zone)]
 }
 
 resource "aws_lb" "this" {
@@ -16,7 +17,7 @@ resource "aws_lb" "this" {
   name               = local.balancer.name
   load_balancer_type = "network"
   internal           = !local.balancer.public
-  subnets            = [for zone, subnet in local.subnets : subnet.id if contains(local.balancer_zones, zone)]
+  subnets            = local.balancer_subnets
   security_groups    = [aws_security_group.balancer.id]
   tags               = var.layout.tags
 
@@ -127,6 +128,11 @@ resource "aws_vpc_security_group_ingress_rule" "from_balancer" {
 
 output "balancer" {
   value = { arn = aws_lb.this.arn, dns_name = aws_lb.this.dns_name, zone_id = aws_lb.this.zone_id }
+}
+
+output "balancer_identity" {
+  description = "What decides whether the load balancer keeps its name."
+  value       = { public = local.balancer.public, subnets = local.balancer_subnets }
 }
 
 output "host" {

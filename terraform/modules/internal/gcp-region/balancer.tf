@@ -110,6 +110,11 @@ output "balancer" {
   value = { id = google_compute_forwarding_rule.this.id, address = google_compute_address.balancer.address }
 }
 
+output "balancer_identity" {
+  description = "What decides whether the load balancer keeps its address. The subnet of existing machines cannot change."
+  value       = { public = local.balancer.public, subnets = [] }
+}
+
 output "host" {
   description = "The name under which clients reach the machines."
   value       = try(var.layout.dns_names[0], google_compute_address.balancer.address)

@@ -48,6 +48,7 @@ output "release" {
     name           = "${var.name}-${var.role}"
     region         = var.regions[0].name
     kms_key        = var.regions[0].machines.kms_key
+    other_regions  = { for region in slice(var.regions, 1, length(var.regions)) : region.name => region.machines.kms_key }
     path           = local.is_url ? null : var.archive
     url            = local.is_url ? var.archive : null
     sha256         = local.is_url ? var.archive_sha256 : filesha256(var.archive)

@@ -44,6 +44,10 @@ output "json" {
   })
 
   precondition {
+    condition     = try(local.own.cluster.max_round_trip == "${var.cluster.max_round_trip_ms}ms", true)
+    error_message = "cluster.max_round_trip in config has no effect. Remove it, and use the input max_round_trip_ms."
+  }
+  precondition {
     condition     = length(local.unreachable) == 0
     error_message = "The cores have only private addresses, and there is no route ${join(", ", local.unreachable)}. Use a private network with a peering, a transit gateway or a VPN to that range. If the route is yet to come, set network.check = false."
   }

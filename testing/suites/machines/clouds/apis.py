@@ -12,7 +12,7 @@ from testing.suites.machines.clouds.google_apis import GoogleApis
 from testing.suites.machines.clouds.stand_ins import Answer
 from testing.suites.machines.machine import GATEWAY, METADATA, run
 
-AWS_REGIONS = "eu-west-1", "eu-central-1", "us-east-1"
+AWS_REGIONS = "eu-west-1", "eu-central-1", "eu-north-1", "us-east-1", "us-east-2"
 DOWNLOADS = "releases.example.com"
 HOSTS = [
     DOWNLOADS,
@@ -78,6 +78,8 @@ class CloudApis:
         host = request.headers["Host"]
         if host == METADATA:
             return Answer(b"Terraform's providers look for a metadata server too", 404)
+        if any(f".{region}." in host for region in self.clouds.lost_regions):
+            return Answer(b"the region is lost", 503)
         if host == DOWNLOADS:
             return Answer(self.downloads[request.path].read_bytes())
         return (self.aws if host.endswith(".amazonaws.com") else self.google).answer(request)
@@ -85,7 +87,8 @@ class CloudApis:
     def secrets(self):
         """The text of each secret that has one, by the secret's id."""
         found = {name: base64.b64decode(all[-1]["data"]).decode() for name, all in self.google.versions.items() if all}
-        for manager in (self.clouds.aws("secretsmanager", region) for region in AWS_REGIONS):
+        regions = set(AWS_REGIONS) - self.clouds.lost_regions
+        for manager in (self.clouds.aws("secretsmanager", region) for region in regions):
             for secret in manager.list_secrets()["SecretList"]:
                 with contextlib.suppress(manager.exceptions.ResourceNotFoundException):
                     found[secret["ARN"]] = manager.get_secret_value(SecretId=secret["ARN"])["SecretString"]

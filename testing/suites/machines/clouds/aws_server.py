@@ -104,11 +104,18 @@ def main(host, port):
     amis.AMIS[:] = [{**debian(20260101), "creation_date": "2020-01-01T00:00:00.000Z"}]
     moto = DomainDispatcherApplication(create_backend_app)
     lock = threading.Lock()  # moto is not safe for concurrent requests
+    lost_regions = []
 
     def application(environ, start_response):
         request = Request(environ)
         if request.path == "/stand-in/publish-image":
             return Response(json.dumps(publish_image(request)))(environ, start_response)
+        if request.path == "/stand-in/lose-region":
+            lost_regions[:] = request.args.getlist("region")
+            return Response()(environ, start_response)
+        # The provider would retry a 503 for many minutes.
+        if any(f"/{region}/" in request.headers.get("Authorization", "") for region in lost_regions):
+            return Response("the region is lost", 403)(environ, start_response)
         with lock:
             return moto(environ, start_response)
 

@@ -8,7 +8,15 @@ from testing.harness.waiting import eventually
 from testing.suites.machines.clouds.apis import CloudApis
 from testing.suites.machines.clouds.network import Network
 from testing.suites.machines.clouds.stand_ins import Clouds, State
-from testing.suites.machines.machine import GATEWAY, PATIENCE_SECONDS, Machine, run, send_and_await, tls_client
+from testing.suites.machines.machine import (
+    GATEWAY,
+    METADATA,
+    PATIENCE_SECONDS,
+    Machine,
+    run,
+    send_and_await,
+    tls_client,
+)
 
 OPERATOR = {"operator": f"{GATEWAY}/32"}
 
@@ -34,6 +42,13 @@ class Deployment:
             self.site.machines[name].shut_down()
         state.destroy()
         self.follow_states()
+
+    def lose_region(self, region):
+        """Cuts the power of its machines, and switches off its APIs."""
+        self.clouds.lose_region(region)
+        for name in [name for name, described in self.described.items() if described.region == region]:
+            self.site.machines[name].destroy()
+            del self.described[name]
 
     def follow_states(self):
         """Removes the machines that Terraform has deleted, and boots those that it has created."""
@@ -111,4 +126,8 @@ machine = json.load(open('/etc/tributary/machine.json'))
 settings = json.loads(follow.CLOUDS[machine['cloud']].read_object(machine, 'settings.json'))
 secret_store.SecretStore(settings['access']).read_text('{secret}')" """
                 assert "403" in edge.sh(script, fails=True)
+            ask = f"curl --silent --show-error --max-time 5 http://{METADATA}/"
+            edge.sh(ask)
+            for option in ("", " --interface eth0"):
+                assert "connect" in edge.sh(ask + option, user="tributary", fails=True).lower()
         self.apis.refused.clear()

@@ -10,7 +10,8 @@ import threading
 import urllib.parse
 
 COMPUTE = "https://www.googleapis.com"
-REGIONS = ["europe-west1", "europe-west4", "us-central1", "us-east1", "us-west1", "northamerica-northeast1"]
+REGIONS = ["europe-west1", "europe-west4", "europe-north1", "us-central1", "us-east1", "us-west1"]
+REGIONS += ["northamerica-northeast1"]
 ENDPOINTS = {
     "COMPUTE": "compute/v1/",
     "STORAGE": "storage/v1/",
@@ -28,6 +29,7 @@ class GoogleServer(http.server.ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.resources, self.policies, self.contents, self.uploads = {}, {}, {}, {}
+        self.lost_regions = set()
         self.numbers = itertools.count(2)
         self.lock = threading.Lock()
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -41,6 +43,9 @@ class GoogleServer(http.server.ThreadingHTTPServer):
 
     def answer(self, method, path, query, body):
         """Returns the answer as JSON, and raises KeyError for what does not exist."""
+        places = [path, *(str(one) for at, one in self.resources.items() if self.is_located(at, path))]
+        if any(region in place.lower() for region in self.lost_regions for place in places):
+            raise PermissionError("the region is lost")
         if policy := re.fullmatch(r"(.*)(:[gs]etIamPolicy|/iam)", path):
             self.resources[policy[1]]
             if "policy" in body or method == "PUT":
@@ -62,6 +67,11 @@ class GoogleServer(http.server.ThreadingHTTPServer):
             return self.resources.pop(path)
         self.resources[path].update(body.get("serviceAccount", body))
         return self.resources[path]
+
+    @staticmethod
+    def is_located(resource, path):
+        """Whether the path is that of a bucket or a secret, or of a part of it. These have global paths."""
+        return resource.startswith(("/storage/", "/secrets/")) and path.startswith(resource) and "/o/" not in resource
 
     def change_pool(self, method, path, query, body):
         """Creates or deletes a workload identity pool, or one of its providers."""

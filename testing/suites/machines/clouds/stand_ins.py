@@ -61,6 +61,7 @@ class Clouds(contextlib.ExitStack):
         port = str(self.moto.port(ports.API))
         self.url, self.google = f"http://127.0.0.1:{port}", self.enter_context(GoogleServer())
         self.callback(self.google.shutdown)
+        self.lost_regions = self.google.lost_regions
         command = [install(), "-B", Path(__file__).with_name("aws_server.py"), "127.0.0.1", port]
         settings = {"MOTO_PORT": port}
         self.enter_context(processes.background(command, directory / "moto.log", env=settings))
@@ -97,6 +98,15 @@ class Clouds(contextlib.ExitStack):
         """The resources of this kind in all states that have the wanted attributes."""
         found = [one for state in self.states for at, one in state.resources().items() if f".{kind}." in at]
         return [one for one in found if wanted.items() <= one.items()]
+
+    def lose_region(self, region):
+        """From now on, the APIs of both clouds fail for this region."""
+        self.lost_regions.add(region)
+        assert self.moto.is_up(f"/stand-in/lose-region?region={region}")
+
+    def recover_region(self, region):
+        self.lost_regions.remove(region)
+        assert self.moto.is_up("/stand-in/lose-region")
 
     def publish_aws_image(self, region):
         assert self.moto.is_up(f"/stand-in/publish-image?region={region}")
