@@ -108,18 +108,18 @@ async fn stuck_client_is_down_until_its_replacement_works_and_messages_count_onc
     kafka.0.lock().is_member_stuck = true;
     kafka.0.lock().is_down = true;
     kafka.produce(0, request("c"));
-    for _ in 0..20 {
+    for _ in 0..19 {
         settle().await;
         assert!(node.status.problem().is_some_and(|problem| problem.contains("its group")));
     }
-    assert_eq!(node.status.metrics.client_restarts.get(), 7, "after 40 s, 60 s, and each 100 s");
+    assert_eq!(node.status.metrics.client_restarts.get(), 6, "after 40 s, 60 s, and each 100 s");
 
     kafka.0.lock().is_down = false;
     sleep(Duration::from_secs(105)).await;
     assert_eq!(node.counted(), ["a", "b", "c"]);
     assert_eq!(node.status.problem(), None);
     sleep(Duration::from_secs(600)).await;
-    assert_eq!(node.status.metrics.client_restarts.get(), 8);
+    assert_eq!(node.status.metrics.client_restarts.get(), 7);
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,13 +10,15 @@ mod world;
 
 use std::time::Duration;
 
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 use tributary_metadata::{MetadataCommand, RuleChange};
 use tributary_model::{
     DeltaSet, Labels, Naming, NativeHistogram, RequestSamples, RequestSamplesBuilder, SampleValue,
     Tenant,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_query::report::{Requester, SlowQueries};
+use tributary_query::report::{self, Requester, SlowQueries};
 use tributary_rules::{Author, Options, slo};
 use tributary_store::{RuleWrite, ShardCommand};
 
@@ -100,6 +102,7 @@ async fn many_rule_groups_that_write_together_store_all_their_results() {
 
 #[tokio::test(start_paused = true)]
 async fn the_windows_of_objectives_read_the_spans_once() {
+    tracing_subscriber::registry().with(report::layer()).init();
     let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
     let options = Options { slow_queries: slow_queries.clone(), ..Options::default() };
     let mut world = World::with_options("", options).await;
@@ -113,7 +116,7 @@ async fn the_windows_of_objectives_read_the_spans_once() {
     queries.retain(|query| query.description.end_ms == Some(START_MS + 60_000));
     queries.retain(|query| query.description.origin.contains("short windows"));
     let readers = queries.iter().filter(|query| query.report.counts.windows > 0);
-    assert_eq!(readers.count(), 1, "{queries:#?}");
+    assert_eq!(readers.count(), 1, "of {} queries", queries.len());
 }
 
 #[tokio::test(start_paused = true)]

@@ -34,11 +34,6 @@ resource "aws_instance" "this" {
     http_put_response_hop_limit = 1
   }
 
-  # AWS starts the machine on another host if its own fails.
-  maintenance_options {
-    auto_recovery = "default"
-  }
-
   # A change of any of these would stop all machines at once. It reaches a machine when that one is replaced.
   lifecycle {
     ignore_changes       = [ami, instance_type, ebs_optimized, user_data, root_block_device]
@@ -57,6 +52,7 @@ resource "aws_volume_attachment" "data" {
 }
 
 # AWS reboots a machine whose operating system has not responded for three minutes. It keeps its disks and its addresses.
+# Moving it away from a failed host needs no alarm, since AWS does that by default.
 resource "aws_cloudwatch_metric_alarm" "hung" {
   for_each            = toset(var.layout.nodes)
   region              = var.layout.region
