@@ -108,6 +108,7 @@ def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(progr
 
 
 @pytest.mark.long(minutes=10)
+@pytest.mark.timeout(2700, func_only=True)
 @pytest.mark.parametrize(
     ("cloud", "new", "backup"), [("aws", "eu-north-1", "eu-central-1"), ("gcp", "europe-north1", "europe-west4")]
 )
@@ -157,13 +158,12 @@ def test_quick_start_recovers_from_the_loss_of_the_cores_region(programs, site, 
     for path, resource in deployment.clouds.google.resources.items():
         if lost in path and resource.get("deletionProtection"):
             resource["deletionProtection"] = False
-    # The providers are installed already.
-    _init, destroy = readme_commands("### When the region is back")[0].splitlines()
-    as_operator(deployment, programs, example, f"LOST={lost}; {destroy} -auto-approve")
+    example.destroy_lost(lost)
     deployment.assert_settled_and_safe()
 
 
 @pytest.mark.long(minutes=12)
+@pytest.mark.timeout(2700, func_only=True)
 def test_lost_first_of_three_regions_is_replaced(programs, site, archives):
     deployment = Deployment(site, archives)
     cores = deployment.example("three-regions", allowed_cidrs=OPERATOR)

@@ -9,7 +9,7 @@ import pytest
 
 from testing.harness import ROOT, faults, tools, write_file
 from testing.suites.machines.clouds import stand_ins
-from testing.suites.terraform.module import Module, copy_tree
+from testing.suites.terraform.module import copy_tree
 
 # The region of the example's edges, and another one.
 REGIONS = {"aws": ("eu-central-1", "us-east-2"), "gcp": ("us-central1", "northamerica-northeast1")}
@@ -135,9 +135,7 @@ def test_lost_region_of_the_edges_and_the_backup_is_replaced_and_later_destroyed
     assert cores.items() <= machines.items() and len(machines) == 5 and example.plan() == {}
 
     example.clouds.recover_region(lost)
-    left = example.folder / f"lost-{lost}"
-    Module(left, **example.clouds.environment()).terraform("destroy", "-auto-approve")
-    assert not json.loads((left / "terraform.tfstate").read_text())["resources"]
+    example.destroy_lost(lost)
     assert example.machines() == machines and example.plan() == {}
 
 

@@ -126,6 +126,9 @@ machine = json.load(open('/etc/tributary/machine.json'))
 settings = json.loads(follow.CLOUDS[machine['cloud']].read_object(machine, 'settings.json'))
 secret_store.SecretStore(settings['access']).read_text('{secret}')" """
                 assert "403" in edge.sh(script, fails=True)
+            # The stand-in for the metadata service of AWS listens on the machine itself, where no route applies.
+            if self.described[edge.name].cloud == "aws":
+                continue
             ask = f"curl --silent --show-error --max-time 5 http://{METADATA}/"
             edge.sh(ask)
             for option in ("", " --interface eth0"):

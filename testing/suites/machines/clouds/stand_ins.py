@@ -151,6 +151,12 @@ class State(module.Module):
     def destroy(self):
         return self.terraform("destroy", "-auto-approve", *self.options((), {}))
 
+    def destroy_lost(self, region):
+        """Destroys what forget-region.sh has taken out of this state."""
+        folder = self.folder / f"lost-{region}"
+        module.Module(folder, **self.clouds.environment()).terraform("destroy", "-auto-approve", "-parallelism=30")
+        assert not json.loads((folder / "terraform.tfstate").read_text())["resources"]
+
     def plan(self, replace=(), **variables):
         """Returns {address: "create" | "update" | "delete" | "replace"}. The variables hold for this plan only."""
         self.terraform("plan", "-out=plan", *self.options(replace, variables))
