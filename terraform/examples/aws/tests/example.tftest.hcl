@@ -10,6 +10,9 @@ override_resource {
 variables {
   archive       = "main.tf" # any file will do
   allowed_cidrs = { office = "203.0.113.0/24" }
+
+  # A test ends with `destroy`.
+  deletion_protection = false
 }
 
 run "one_apply_creates_cores_and_edges" {

@@ -6,6 +6,9 @@ variables {
   archive       = "main.tf" # any file will do
   allowed_cidrs = { office = "203.0.113.0/24" }
   project       = "example"
+
+  # A test ends with `destroy`.
+  deletion_protection = false
 }
 
 run "one_apply_creates_cores_and_edges" {

@@ -10,6 +10,9 @@ variables {
   archive       = "main.tf" # any file will do
   allowed_cidrs = { office = "203.0.113.0/24" }
   project       = "example"
+
+  # A test ends with `destroy`.
+  deletion_protection = false
 }
 
 run "cores_of_both_clouds_are_one_cluster" {

@@ -7,6 +7,9 @@ variables {
   regions       = [{ name = "eu-west-1" }]
   allowed_cidrs = { office = "203.0.113.0/24" }
   config        = "backup: { interval: 1m }"
+
+  # A test ends with `destroy`.
+  deletion_protection = false
 }
 
 run "one_region" {
