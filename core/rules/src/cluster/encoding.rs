@@ -180,6 +180,7 @@ fn write_rule(rule: &RuleState) -> proto::RuleState {
         error: rule.error.clone(),
         late_edges: rule.late_edges.clone(),
         seconds: rule.seconds,
+        first_evaluated_ms: rule.first_evaluated_ms,
     }
 }
 
@@ -189,6 +190,7 @@ fn read_rule(rule: proto::RuleState) -> RuleState {
         error: rule.error,
         late_edges: rule.late_edges,
         seconds: rule.seconds,
+        first_evaluated_ms: rule.first_evaluated_ms,
     }
 }
 

@@ -47,6 +47,7 @@ fn state_of_a_rule_group_keeps_its_bytes() {
         error: Some("error".into()),
         late_edges: vec!["edge".into()],
         seconds: 0.25,
+        first_evaluated_ms: None,
     };
     let state = GroupState {
         evaluated_ms: Some(0),
@@ -66,6 +67,9 @@ fn state_of_a_rule_group_keeps_its_bytes() {
             2808"#]],
     );
     check(GroupState::default(), expect![""]);
+    let rule = RuleState { first_evaluated_ms: Some(9), ..RuleState::default() };
+    let state = GroupState { rules: [(7, rule)].into(), ..GroupState::default() };
+    check(state, expect!["220d09070000000000000012022809"]);
 }
 
 #[test]

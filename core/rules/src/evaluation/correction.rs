@@ -40,7 +40,8 @@ impl Correction {
             present.apply(&mut state.alerts, now_ms);
         }
         let known = state.alerts.iter().filter(|alert| alert.labels.get(PAST).is_some()).count();
-        let past = self.past.into_iter().filter_map(|alert| as_past(alert, now_ms));
+        let since_ms = state.first_evaluated_ms.unwrap_or(i64::MIN);
+        let past = self.past.into_iter().filter_map(|alert| as_past(alert, since_ms, now_ms));
         state.alerts.extend(past.take(MAX_PAST_ALERTS.saturating_sub(known)));
         state.alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
         // A new evaluator may repeat a correction.
@@ -75,8 +76,12 @@ impl PresentAlerts {
     }
 }
 
-fn as_past(mut alert: Alert, now_ms: i64) -> Option<Alert> {
+/// `None` if the failure was over before `since_ms`, when its rule was created.
+fn as_past(mut alert: Alert, since_ms: i64, now_ms: i64) -> Option<Alert> {
     let AlertPhase::Resolved { fired_ms, resolved_ms } = alert.phase else { return None };
+    if resolved_ms <= since_ms {
+        return None;
+    }
     let [from, until] = [fired_ms, resolved_ms].map(rfc3339::format);
     let lasted = format_duration(resolved_ms - fired_ms);
     let explanation = format!(

@@ -65,7 +65,10 @@ impl GroupEvaluation {
         let time_ms = inputs.time_ms;
         let began = Instant::now();
         for rule in &inputs.group.rules {
-            let state = self.state.rules.entry(rule.id).or_default();
+            let state = self.state.rules.entry(rule.id).or_insert_with(|| RuleState {
+                first_evaluated_ms: rule.alerting.is_some().then(|| inputs.now_ms()),
+                ..RuleState::default()
+            });
             let began = Instant::now();
             let samples = inputs.rule(rule, &mut state.alerts, results).await;
             let missing = inputs.missing_of(rule);

@@ -27,6 +27,9 @@ pub struct RuleState {
     /// The edges without whose data the rule was evaluated.
     pub late_edges: Vec<String>,
     pub seconds: f32,
+    /// The time of the rule's first evaluation. Only alerting rules have it, unless release 0.1.0
+    /// has written their state.
+    pub first_evaluated_ms: Option<i64>,
 }
 
 /// Timestamps whose recorded values are missing, or come from incomplete data. Both ends are
@@ -51,8 +54,9 @@ impl GroupState {
         self.evaluated_ms = None;
         self.lacks_shards_since_ms = None;
         self.gaps.retain(|gap| gap.to_ms <= now_ms);
-        for alert in self.rules.values_mut().flat_map(|rule| &mut rule.alerts) {
-            alert.rewind(now_ms);
+        for rule in self.rules.values_mut() {
+            rule.first_evaluated_ms = rule.first_evaluated_ms.map(|time_ms| time_ms.min(now_ms));
+            rule.alerts.iter_mut().for_each(|alert| alert.rewind(now_ms));
         }
     }
 

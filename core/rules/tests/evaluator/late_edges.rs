@@ -22,6 +22,8 @@ struct Story {
     lag_s: i64,
     /// When the core restarts.
     restarts_s: Vec<i64>,
+    /// When the rule `Added` is created.
+    added_s: Option<i64>,
 }
 
 impl Story {
@@ -29,7 +31,7 @@ impl Story {
         let rate = |matcher| format!("sum by (service_name) (rate({CALLS}{matcher}[1m]))");
         let failures = rate("{status_code=\"STATUS_CODE_ERROR\"}");
         let requests = rate("");
-        let mut world = World::with(&format!(
+        let groups = format!(
             "{{ name: records, interval: 10s, rules: [
                 {{ record: failures, expr: '{failures} > 0' }},
                 {{ record: requests, expr: '{requests}' }},
@@ -37,8 +39,8 @@ impl Story {
              {{ name: alerts, interval: 10s, rules: [
                 {{ alert: Failing, expr: failures, for: 2m }},
                 {{ alert: Quiet, expr: 'requests:mean < 0.9 and on () vector(time()) % 86400 > 300 < 9000' }}] }}"
-        ))
-        .await;
+        );
+        let mut world = World::with(&groups).await;
         world.report_feed(1, &["cart"]).await;
         world.report_feed(2, &["pay", "mail"]).await;
         let mut waiting = Vec::new();
@@ -47,6 +49,11 @@ impl Story {
             if self.restarts_s.contains(&end_s) {
                 world.stop_evaluator().await;
                 world.start_evaluator();
+            }
+            if self.added_s == Some(end_s) {
+                let added =
+                    "{ name: added, interval: 10s, rules: [{ alert: Added, expr: failures }] }";
+                world.apply(&format!("{groups}, {added}")).await;
             }
             let spans = |service| {
                 let fails =
@@ -128,6 +135,16 @@ async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fire
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_that_is_created_during_the_cut_notifies_only_of_failures_since_then() {
+    let failures = vec![("pay", 500..550), ("mail", 1000..1050)];
+    let story =
+        Story { failures, cut: 400..1300, added_s: Some(800), restarts_s: vec![900], lag_s: 0 };
+    let pages = story.run(1400).await.pages();
+    let firing = Vec::from_iter(pages.lines().filter(|line| line.contains("firing Added")));
+    assert!(matches!(firing[..], [only] if only.ends_with("mail")), "{pages}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn slo_alerts_read_the_healed_results_until_the_long_windows_run_again() {
     let mut world = World::with("").await;
     let objectives = "{ notify: true, latency: off }".into();
@@ -156,7 +173,8 @@ async fn slo_alerts_read_the_healed_results_until_the_long_windows_run_again() {
 #[tokio::test(start_paused = true)]
 async fn outage_is_healed_although_the_core_restarts_during_and_after_it() {
     let restarts_s = vec![420, 800, 1310, 1340, 1350];
-    let story = Story { failures: vec![("pay", 500..700)], cut: 400..1300, restarts_s, lag_s: 0 };
+    let failures = vec![("pay", 500..700)];
+    let story = Story { failures, cut: 400..1300, restarts_s, ..Story::default() };
     let pages = story.heals(1500).await;
     let firing = pages.lines().filter(|line| line.contains("firing") && !line.contains("CutOff"));
     expect![[r#"
