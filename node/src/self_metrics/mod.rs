@@ -8,7 +8,11 @@ pub(crate) mod memory;
 pub(crate) mod process;
 mod registry;
 
+use std::io;
+
+use axum::body::{Body, Bytes};
 use axum::http::{Method, StatusCode, header};
+use futures::stream;
 pub use process::process;
 pub use registry::Registry;
 use tributary_access::Permission;
@@ -34,9 +38,14 @@ pub fn metrics_route(registry: Registry) -> Routes {
         let registry = registry.clone();
         async move {
             let content_type = "text/plain; version=0.0.4; charset=utf-8";
-            // The node's own probe asks only whether the port responds.
-            let metrics = if method == Method::HEAD { Vec::new() } else { registry.collect() };
-            ([(header::CONTENT_TYPE, content_type)], exposition::text(&metrics))
+            let body = if method == Method::HEAD {
+                // The node's own probe asks only whether the port responds, so the metrics are not
+                // collected. A stream keeps the response from claiming that their length is 0.
+                Body::from_stream(stream::empty::<io::Result<Bytes>>())
+            } else {
+                Body::from(exposition::text(&registry.collect()))
+            };
+            ([(header::CONTENT_TYPE, content_type)], body)
         }
     };
     Routes::default().route(
