@@ -49,8 +49,7 @@ def on_page_markdown(markdown, page, **_):
         return markdown
     if is_decision(path):
         page.meta["search"] = {"boost": 0.2}
-    # On GitHub, a heading ends a table even without an empty line before it.
-    return LINK.sub(redirect, markdown).replace("|\n#", "|\n\n#")
+    return LINK.sub(redirect, markdown)
 
 
 def navigation():

@@ -86,7 +86,8 @@ impl OpenExemplars {
         let definitions = groups.read();
         let of_cells = deltas.cells.iter().zip(exemplars);
         for (cell, exemplar) in of_cells.filter(|(_, exemplar)| exemplar.duration_ns > 0) {
-            let (group, minute_ms) = (cell.number.0, exemplar.minute_ms());
+            let group = cell.number.0;
+            let minute_ms = exemplar.minute_ms();
             let entry = group as usize % CACHED_GROUPS;
             let cached = self.cached[entry];
             let found = if (cached.group, cached.minute_ms) != (group, minute_ms) {

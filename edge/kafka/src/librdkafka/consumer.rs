@@ -35,7 +35,7 @@ struct NativeConsumer(StreamConsumer<StatusReporter>);
 
 /// Passes on what librdkafka reports in the background.
 struct StatusReporter {
-    /// `close` replaces this by a status that nobody reads, so that the reports of an old client
+    /// `close` replaces this by a status that is never read, so that the reports of an old client
     /// cannot overwrite those of its successor.
     status: Mutex<Arc<SourceStatus>>,
     /// The first offset of the undecodable batch whose error `recv` is about to return.
