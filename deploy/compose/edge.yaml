@@ -3,7 +3,7 @@ name: tributary-edge
 
 services:
   edge:
-    image: ${TRIBUTARY_IMAGE:-tributary:0.1.0}
+    image: ${TRIBUTARY_IMAGE:-tributary:0.2.0}
     build:
       context: ../..
       args: [RUST_IMAGE, MAVEN_REPOSITORY, FEATURES]

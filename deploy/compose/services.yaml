@@ -7,7 +7,7 @@ x-container: &container
 
 x-tributary: &tributary
   <<: *container
-  image: ${TRIBUTARY_IMAGE:-tributary:0.1.0}
+  image: ${TRIBUTARY_IMAGE:-tributary:0.2.0}
   depends_on:
     shell: { condition: service_completed_successfully }
 

@@ -12,12 +12,24 @@ protobuf       the comparison of the .proto files
 pinned         the build of a release's commit
 """
 
+import tomllib
+
 from testing.harness import ROOT
 
 RELEASES = ROOT / "testing/releases"
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 def releases():
     """The folders of all releases, the oldest first."""
     folders = [file.parent for file in RELEASES.glob("*/commit")]
-    return sorted(folders, key=lambda folder: [int(number) for number in folder.name.split(".")])
+    return sorted(folders, key=lambda folder: _numbers(folder.name))
+
+
+def earlier_releases():
+    """The folders of the releases before this version. The commit of a release has its own fixtures too."""
+    return [folder for folder in releases() if _numbers(folder.name) < _numbers(VERSION)]
+
+
+def _numbers(version):
+    return [int(number) for number in version.split(".")]

@@ -1,10 +1,10 @@
-"""Builds the commit of the newest release, once on each machine."""
+"""Builds the commit of the release before this version, once on each machine."""
 
 import os
 import shutil
 import tempfile
 
-from testing.compatibility import RELEASES, releases
+from testing.compatibility import RELEASES, earlier_releases
 from testing.harness import ROOT, processes, tools
 
 # `.ci/full` runs in a copy that has no history.
@@ -12,8 +12,8 @@ REPOSITORY = os.environ.get("TRIBUTARY_CHECKOUT", ROOT)
 
 
 def previous_binary():
-    assert releases(), f"{RELEASES} has no release: testing/README.md says how to record one"
-    commit = (releases()[-1] / "commit").read_text().strip()
+    assert earlier_releases(), f"{RELEASES} has no earlier release: testing/README.md says how to record one"
+    commit = (earlier_releases()[-1] / "commit").read_text().strip()
     return tools.installed(f"tributary-{commit}", lambda home: _build(commit, home)) / "optimised/release/tributary"
 
 

@@ -9,11 +9,10 @@ import shutil
 import socket
 import sys
 import tempfile
-import tomllib
 from pathlib import Path
 
 from testing import builds
-from testing.compatibility import RELEASES, configuration, names, protobuf, scenario
+from testing.compatibility import RELEASES, VERSION, configuration, names, protobuf, scenario
 from testing.compatibility.expectations import Expectations
 from testing.compatibility.installation import Installation
 from testing.harness import ROOT, processes, tools, write_file
@@ -28,7 +27,7 @@ WORKING_DIRECTORY = "/proc/self/cwd"
 
 def main():
     argparse.ArgumentParser("make fixtures", description=__doc__).parse_args()
-    release = RELEASES / tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    release = RELEASES / VERSION
     if release.exists():
         sys.exit(f"{release} exists. Delete it first, but only if that version has not been released.")
     os.environ.update(builds.variables(["debug"]))
