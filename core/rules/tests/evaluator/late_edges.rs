@@ -135,6 +135,18 @@ async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fire
 }
 
 #[tokio::test(start_paused = true)]
+async fn failure_that_spans_two_chunks_of_the_healing_is_notified() {
+    // The first chunk ends at 1030.
+    let story = Story { failures: vec![("pay", 850..1100)], cut: 400..1300, ..Story::default() };
+    expect![[r#"
+        510 firing TributarySiteCutOff warning
+        1304 resolved TributarySiteCutOff warning
+        1325 firing Failing 2024-10-04T00:16:10Z pay
+    "#]]
+    .assert_eq(&story.run(1400).await.pages());
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_that_is_created_during_the_cut_notifies_only_of_failures_since_then() {
     let failures = vec![("pay", 500..550), ("mail", 1000..1050)];
     let story =

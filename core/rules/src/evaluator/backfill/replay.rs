@@ -50,6 +50,7 @@ impl Replay {
                 .advance_alerts(chunk.rule, chunk.alerting, &found, alerts, &Results::default())
                 .await
         };
+        let is_first_chunk = self.alerts.is_none();
         let mut alerts = match self.alerts.take() {
             Some(alerts) => alerts,
             None => {
@@ -66,9 +67,12 @@ impl Replay {
             }
             let ended = alerts.extract_if(.., |alert| alert.state().is_none());
             missed.extend(ended.filter(|alert| !self.fired.remove(&alert.labels)));
+            // What the chunk before has written does not show that an alert fired at its time.
+            let is_original = is_first_chunk || time_ms > start;
             for alert in &alerts {
                 let own = alert.samples();
-                if alert.is_firing() && chunk.stored_value(&own[0].0, time_ms).is_some() {
+                let is_stored = chunk.stored_value(&own[0].0, time_ms).is_some();
+                if alert.is_firing() && is_stored && is_original {
                     self.fired.insert(alert.labels.clone());
                 }
                 for (labels, value) in own {
