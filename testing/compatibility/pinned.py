@@ -1,6 +1,7 @@
 """Builds the commit of the release before this version, once on each machine."""
 
 import os
+import re
 import shutil
 import tempfile
 
@@ -12,9 +13,23 @@ REPOSITORY = os.environ.get("TRIBUTARY_CHECKOUT", ROOT)
 
 
 def previous_binary():
-    assert earlier_releases(), f"{RELEASES} has no earlier release: testing/README.md says how to record one"
-    commit = (earlier_releases()[-1] / "commit").read_text().strip()
+    commit = _previous_commit()
     return tools.installed(f"tributary-{commit}", lambda home: _build(commit, home)) / "optimised/release/tributary"
+
+
+def previous_archive(binary, folder):
+    """Packs the previous release's binary with the installer and the script `pack` of that release."""
+    _extract(_previous_commit(), folder / "source")
+    library = re.search(r"librocksdb\S* => (\S+)", processes.run(["ldd", binary]).stdout)
+    flags = "--without-image", *(("--rocksdb", library[1]) if library else ())
+    processes.run([folder / "source/deploy/dist/pack", *flags, binary, folder], timeout=None)
+    [archive] = folder.glob("*.tar.gz")
+    return archive
+
+
+def _previous_commit():
+    assert earlier_releases(), f"{RELEASES} has no earlier release: testing/README.md says how to record one"
+    return (earlier_releases()[-1] / "commit").read_text().strip()
 
 
 def _build(commit, home):
