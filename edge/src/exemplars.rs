@@ -1,8 +1,9 @@
 //! The slowest span of each group in each minute that is not over yet.
 //!
-//! They are sent with the next flush. If a slower span follows in the same minute, the shard
-//! replaces the exemplar. They are only kept in memory, so a crash loses those of the last seconds:
-//! with them the journal would be many times as large.
+//! They are sent after the flush of their window, because a core that checks the edge's scope drops
+//! the exemplars of groups that it does not know. If a slower span follows in the same minute, the
+//! shard replaces the exemplar. They are only kept in memory, so a crash loses those of the last
+//! seconds: with them the journal would be many times as large.
 //!
 //! The exemplars of client spans, which tell which service has an address, belong to the
 //! aggregate of their group. So there is one for each caller and address, whatever the number of
@@ -52,12 +53,25 @@ struct OpenExemplar {
     exemplar: Exemplar,
     /// Index of the group's tenant in the group table.
     tenant_at: u32,
+    /// Whether a flush has taken a span of the owner in this minute.
+    is_flushed: bool,
     is_proposed: bool,
     /// Whether the next proposal has no bytes left for it.
     is_deferred: bool,
     /// Whether users see the exemplar. The exemplars of calls only tell which service has an
     /// address.
     is_shown: bool,
+}
+
+impl OpenExemplar {
+    fn is_new(&self) -> bool {
+        self.is_flushed && !self.is_proposed
+    }
+
+    /// Whether the next proposal has it.
+    fn is_due(&self) -> bool {
+        self.is_new() && !self.is_deferred
+    }
 }
 
 /// Maximum number of exemplars, one for each group and minute (about 8 MB). Further groups get
@@ -123,6 +137,7 @@ impl OpenExemplars {
                     owner,
                     exemplar: *exemplar,
                     tenant_at: group.tenant_at,
+                    is_flushed: false,
                     is_proposed: false,
                     is_deferred: false,
                     is_shown: group.id.is_of(&Family::Spans),
@@ -132,13 +147,20 @@ impl OpenExemplars {
         }
     }
 
+    /// Notes that a flush takes the spans that have been added so far, and end before this time.
+    pub(crate) fn begin_flush(&mut self, watermark_ms: i64) {
+        for open in &mut self.all {
+            open.is_flushed |= open.exemplar.end_ms < watermark_ms;
+        }
+    }
+
     /// Keeps what exceeds its share of `batch_bytes` out of the next proposal. Returns how many are
     /// dropped by that, since their minutes end by `over_ms`.
     ///
     /// Those minutes go first, and tenants take turns. Within a tenant, calls come before spans, and
     /// slow spans before fast ones.
     pub(crate) fn defer_excess(&mut self, batch_bytes: usize, over_ms: i64) -> u64 {
-        let mut new = Vec::from_iter(self.all.iter_mut().filter(|open| !open.is_proposed));
+        let mut new = Vec::from_iter(self.all.iter_mut().filter(|open| open.is_new()));
         new.iter_mut().for_each(|open| open.is_deferred = false);
         let allowed = MIN_PER_PROPOSAL + batch_bytes / BATCH_BYTES_PER_EXEMPLAR;
         if new.len() <= allowed {
@@ -161,8 +183,7 @@ impl OpenExemplars {
     pub(crate) fn new_traces(&self, groups: &GroupTable) -> ExemplarTraces {
         let mut traces = ExemplarTraces::new();
         let tenants = groups.read().tenants().to_vec();
-        let all = self.all.iter();
-        for open in all.filter(|open| open.is_shown && !open.is_proposed && !open.is_deferred) {
+        for open in self.all.iter().filter(|open| open.is_shown && open.is_due()) {
             traces
                 .entry(tenants[open.tenant_at as usize].clone())
                 .or_default()
@@ -188,13 +209,12 @@ impl OpenExemplars {
         }
         let tenants = groups.read().tenants().to_vec();
         let mut by_shard = BTreeMap::<ShardId, ExemplarsByGroup>::new();
-        for open in &mut self.all {
-            if !open.is_deferred && !std::mem::replace(&mut open.is_proposed, true) {
-                let tenant = &tenants[open.tenant_at as usize];
-                let of_shard = by_shard.entry(ShardId(open.owner.shard(shards))).or_default();
-                let of_tenant = of_shard.entry(tenant.clone()).or_default();
-                of_tenant.entry(open.owner).or_default().add(open.exemplar);
-            }
+        for open in self.all.iter_mut().filter(|open| open.is_due()) {
+            open.is_proposed = true;
+            let tenant = &tenants[open.tenant_at as usize];
+            let of_shard = by_shard.entry(ShardId(open.owner.shard(shards))).or_default();
+            let of_tenant = of_shard.entry(tenant.clone()).or_default();
+            of_tenant.entry(open.owner).or_default().add(open.exemplar);
         }
         self.remove_until(over_ms);
         by_shard.into_iter().map(|(shard, of_shard)| (shard, encode_exemplars(&of_shard))).collect()
@@ -202,7 +222,7 @@ impl OpenExemplars {
 
     fn remove_until(&mut self, over_ms: i64) {
         let before = self.all.len();
-        self.all.retain(|open| open.exemplar.minute_ms() > over_ms);
+        self.all.retain(|open| open.exemplar.minute_ms() > over_ms || !open.is_flushed);
         if self.all.len() < before {
             let keys = self.all.iter().map(|open| (open.owner, open.exemplar.minute_ms()));
             self.by_owner = keys.zip(0..).collect();
@@ -241,7 +261,18 @@ mod tests {
         groups
     }
 
+    /// Adds spans, and flushes them.
     fn add(open: &mut OpenExemplars, groups: &GroupTable, spans: &[(u32, u64, i64)]) -> u64 {
+        let left_out = add_unflushed(open, groups, spans);
+        open.begin_flush(i64::MAX);
+        left_out
+    }
+
+    fn add_unflushed(
+        open: &mut OpenExemplars,
+        groups: &GroupTable,
+        spans: &[(u32, u64, i64)],
+    ) -> u64 {
         let mut deltas = RequestDeltas::new(Layout::default().id());
         deltas.add_window(WindowEnd(0));
         let exemplars = spans.iter().map(|&(slot, duration_ns, end_ms)| {
@@ -280,6 +311,23 @@ mod tests {
         add(&mut open, &groups, &[(0, 6, 4), (3, 2, 4)]);
         assert_eq!(proposed(&mut open, 60_000), [(3, 2)]);
         assert_eq!(open.all.len(), 1, "a minute is over");
+    }
+
+    #[test]
+    fn exemplars_wait_for_the_flush_that_has_their_spans() {
+        let mut open = OpenExemplars::default();
+        let groups = groups(3);
+        let proposed = |open: &mut OpenExemplars, over_ms| {
+            let sent = decode_exemplars(&open.propose(over_ms, 1, &groups)[&ShardId(0)]).unwrap();
+            Vec::from_iter(sent[&Tenant::default()].keys().map(|id| id.0))
+        };
+        add_unflushed(&mut open, &groups, &[(0, 5, 69_999), (1, 5, 70_000)]);
+        open.begin_flush(70_000);
+        // This late span arrives during the flush.
+        add_unflushed(&mut open, &groups, &[(2, 5, 0)]);
+        assert_eq!(proposed(&mut open, 70_000), [0]);
+        open.begin_flush(80_000);
+        assert_eq!(proposed(&mut open, 80_000), [1, 2]);
     }
 
     #[test]

@@ -59,6 +59,7 @@ impl Sequencer {
             Ordering::Equal if !is_urgent => return,
             Ordering::Equal | Ordering::Less => (FlushScope::Ended { ahead_ms }, self.watermark_ms),
         };
+        self.exemplars.begin_flush(watermark_ms);
         let span = debug_span!(target: "tributary::batch", "flush", watermark_ms);
         match self.flush(producer, scope, watermark_ms).instrument(span).await {
             Ok(()) => {

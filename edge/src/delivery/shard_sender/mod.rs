@@ -179,9 +179,9 @@ impl ShardSender {
         let mut sent_watermark_ms = i64::MIN;
         let mut answered = Instant::now();
         loop {
-            // Taken before the outbox is read, so that the batches before this watermark are sent
-            // first.
+            // Both are taken before the outbox is read, so that their batches are sent first.
             let latest = self.latest.borrow_and_update().clone();
+            let exemplars = self.current.and_then(|_| self.exemplars.take(self.shard));
             if !self.outbox.waiting(self.shard).is_empty() {
                 self.send_waiting_messages(&mut sent_watermark_ms).await?;
                 answered = Instant::now();
@@ -198,7 +198,7 @@ impl ShardSender {
                     sent_watermark_ms = watermark_ms;
                     answered = Instant::now();
                 }
-                if let Some(payload) = self.exemplars.take(self.shard) {
+                if let Some(payload) = exemplars {
                     let message = ProducerMessage::Exemplars { producer, payload };
                     self.deliver(&message, Delivery::First).await?;
                 }

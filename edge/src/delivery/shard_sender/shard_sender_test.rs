@@ -235,6 +235,19 @@ async fn the_newest_watermark_follows_when_the_outbox_is_empty() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn exemplars_do_not_overtake_a_batch_that_arrives_while_the_shard_is_unavailable() {
+    let sender = run([batch(1)], [unavailable()]).await;
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    let mut flushed = BTreeMap::from([(SHARD, vec![batch(2)])]);
+    sender.outbox.append(&mut flushed, &sender.metrics).await.expect("it fits");
+    let payload = Bytes::from_static(b"spans");
+    sender.exemplars.push(SHARD, payload.to_vec());
+    let (proposed, _) = sender.finish().await;
+    let exemplars = ProducerMessage::Exemplars { producer: producer(), payload };
+    assert_eq!(messages(proposed), [batch(1), batch(1), batch(2), exemplars]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_message_is_repeated_with_growing_pauses_until_it_is_acknowledged() {
     // A shard that has lost acknowledged data is retried like an unavailable one.
     let mut answers: Vec<_> = (0..9).map(|_| unavailable()).collect();
