@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import itertools
 import os
 import re
 import signal
@@ -16,6 +17,8 @@ from testing.harness.processes import run
 from testing.harness.server import FIRST_EDGE_GROUP, Server
 
 CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000
+# Faults may overlap, so each has a table of its own in the firewall.
+_table_numbers = itertools.count()
 
 
 @contextlib.contextmanager
@@ -116,9 +119,10 @@ def _dropped(*matches):
     rules = " ".join(f"{match} meta mark set 1;" for match in matches)
     output = f"chain output {{ type filter hook output priority 0; {rules} }}"
     arrival = "chain input { type filter hook input priority 0; meta mark 1 drop; }"
-    run(["nft", "-f", "-"], input=f"table inet partition {{ {output}; {arrival}; }}\n")
+    table = f"partition{next(_table_numbers)}"
+    run(["nft", "-f", "-"], input=f"table inet {table} {{ {output}; {arrival}; }}\n")
     yield
-    run(["nft", "delete", "table", "inet", "partition"])
+    run(["nft", "delete", "table", "inet", table])
 
 
 def _from_edge(edge, match):

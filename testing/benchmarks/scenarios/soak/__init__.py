@@ -1,4 +1,4 @@
-"""Two hours of a release with all kinds of load at once, across midnight UTC, and with a fault every ten minutes.
+"""Two hours of a release with all kinds of load at once, across midnight UTC, and with one fault after the other.
 
 It needs root. The binary is that of `--archive`, or else TRIBUTARY_BIN, or else that of `make dist`. The run goes on
 after a violation, and the exit code is 1 unless all requirements hold.
@@ -23,6 +23,7 @@ from testing.benchmarks.scenarios.soak.run import Run
 from testing.benchmarks.scenarios.soak.samples import Samples
 from testing.benchmarks.scenarios.soak.spans import CompanyTraffic, Sdks
 from testing.benchmarks.scenarios.soak.traces import Traces
+from testing.harness import impairments
 from testing.harness.buckets import Azurite
 from testing.harness.faults import isolated
 from testing.harness.peers.exporters import javascript_sdk
@@ -34,7 +35,7 @@ BUILDS = "generator", "company-history"
 def add_arguments(parser):
     parser.add_argument("--archive", type=Path, help="the .tar.gz of a release")
     parser.add_argument("--minutes", type=float, default=120, help="the duration of the load")
-    parser.add_argument("--fault-minutes", type=float, default=10, help="the interval between faults")
+    parser.add_argument("--fault-minutes", type=float, default=7.5, help="the interval between faults")
     # The heads are empty after the start and after midnight, and take 40 minutes to fill. So each of the two quarters
     # whose memory is compared begins half an hour after one of these.
     parser.add_argument("--midnight-minutes", type=float, default=60, help="from the cluster's start to midnight")
@@ -56,6 +57,7 @@ def main(options, scratch, running):
     print(f"The binary is that of {options.archive or binary}. The logs are in {directory}.", flush=True)
     javascript_sdk()
     Azurite.install()
+    impairments.library()
     history = History(DATA_SETS[options.data_set], scratch, options.midnight_minutes * MINUTE)
     running.enter_context(isolated())
 

@@ -68,7 +68,8 @@ def firing(run):
 
 def cause_of(run, alert, at):
     for fault in reversed(run.faults_between(at - RESOLVE_SECONDS, at)):
-        names_another_node = fault.node and name_of_node(alert) not in ("", fault.node.name)
+        names = [node.name for node in (fault.node, fault.kind.peer) if node]
+        names_another_node = names and name_of_node(alert) not in ("", *names)
         if alert["alertname"] in fault.kind.alerts and not names_another_node:
             return fault
     return None

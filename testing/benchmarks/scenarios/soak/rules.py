@@ -61,20 +61,24 @@ class Rules:
 
     def is_explained(self, gap):
         seconds = range(max(gap["from_ms"] // 1000, self.run.start), gap["to_ms"] // 1000 + 1)
-        return all(map(self.may_lack_spans, seconds))
+        return all(map(self.faults_of_edges, seconds))
 
-    def may_lack_spans(self, second):
+    def faults_of_edges(self, second):
         """A fault can also hold back the windows that were still open when it began."""
         faults = self.run.faults_between(second - BACKLOG_SECONDS, second + 2 * WINDOW)
-        return any(fault.node in self.run.cluster.edges for fault in faults)
+        return [fault for fault in faults if fault.node in self.run.cluster.edges]
+
+    def may_lack_spans(self, second):
+        """The rules wait for an edge and for its backlog, but not for the sender that a stopped edge holds up."""
+        return any(fault.kind.stops_edge for fault in self.faults_of_edges(second))
 
     def check_stored(self, core):
         run = self.run
         spans = WINDOW * run.history.data_set.spans_per_second
         times = range(run.start + WINDOW, run.end + 1, WINDOW)
         late = set(filter(self.may_lack_spans, times))
-        with run.check("rules record every timestamp, exactly unless an edge is late", core.name) as result:
-            result.measured = f"{len(times)} timestamps, {len(late)} of them with a late edge"
+        with run.check("rules record every timestamp, exactly unless the sender is late", core.name) as result:
+            result.measured = f"{len(times)} timestamps, {len(late)} of them with a late sender"
             found = points_of(core.raw_samples(TOTAL, run.start, run.end))
             completed = [(at, max(value, spans) if at in late else value) for at, value in found]
             assert_points(completed, dict.fromkeys(times, spans))

@@ -8,7 +8,7 @@ import threading
 from testing.benchmarks.scenarios.company.core import SHARDS, WINDOW
 from testing.benchmarks.scenarios.company.data_set import REGIONS, announce, floor_to
 from testing.benchmarks.scenarios.soak.report import time_of_day
-from testing.harness import write_file
+from testing.harness import impairments, write_file
 from testing.harness.alerts import AlertRecorder, seconds_of
 from testing.harness.buckets import Azurite
 from testing.harness.clock import ShiftedClock
@@ -24,7 +24,7 @@ PATIENCE_SECONDS = 10 * MINUTE
 # With more memory, the caches would still be filling in the second half hour.
 CORE_CONFIG = {"memory": "2GiB", "store": {"shards": SHARDS}}
 # Traces stay whole only if a fault and the recovery from it end within the wait.
-SAMPLING = {"policies": POLICIES, "wait": "10m"}
+SAMPLING = {"policies": POLICIES, "wait": "30m"}
 
 
 class Run(contextlib.ExitStack):
@@ -61,7 +61,8 @@ class Run(contextlib.ExitStack):
             cluster.add_edge(region).config["destinations"] = {"traces": destination}
         self.nodes = [*cluster.cores, *cluster.edges]
         first = cluster.cores[0]
-        first.directory.mkdir()
+        # This library takes the place of libfaketime.
+        impairments.prepare(*cluster.cores, seconds_ahead=self.clock.offset)
         shutil.move(self.history.data, first.data)
         first.flags = "--init", "--name", first.name, *first.token_flags
         cluster.start()
