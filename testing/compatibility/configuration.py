@@ -69,6 +69,7 @@ NODE = {
     },
     "remote_write": {"vendor": TARGET | HTTP, "signed": TARGET | SIGNED},
     "rules": {"alertmanagers": [{"url": URL, "tenants": ["shop"]} | HTTP, {"url": f"{URL}/signed"} | SIGNED]},
+    "local_copy": {"retention": "3d", "alertmanagers": [{"url": URL}], "webhooks": [{"url": URL}]},
 }
 WITH_KAFKA = {"sources": {"bus": SOURCE}, "destinations": {"archive": {"kafka": {"brokers": ["localhost:9094"]}}}}
 
@@ -88,18 +89,28 @@ TENANT = {
         "label_value_length": 500,
         "labels_per_series": 20,
         "labels_per_info_series": 40,
+        "rules": 100,
+        "rule_bytes": 65536,
     },
     "metrics": {
-        "dimensions": ["http.route"],
+        "names": {"namespaces": ["requests"], "bare": True, "span_name_label": "operation", "listed": ["otel"]},
+        "job": True,
+        "cutover": "2021-01-01T00:00:00Z",
+        "dimensions": ["http.route", {"name": "tier", "default": "free"}, {"glob": "http.request.*"}],
+        "exclude_dimensions": ["span.kind"],
         "histogram": {"bounds": ["500us", "50ms", "5s"]},
         "name_by_conventions": True,
+        "replace": [{"pattern": r"\?.*", "with": ""}],
         "rename": [{"from": r"order \d+", "to": "order"}],
-        "drop": [FILTER],
+        "drop": [FILTER, {"span_kind": "SPAN_KIND_INTERNAL"}],
         "templates": "propose",
         "sampling": {"attribute": "sample_rate", "services": {"cart": 0.1}, "min_probability": 0.01},
         "instances": False,
         "dependencies": False,
         "llm_tokens": False,
+        "prices": [
+            {"model": "large", "from": "2021-01-01", "input": 3, "cache_read": 1, "cache_write": 4, "output": 9}
+        ],
         "sums": [{"name": "bytes", "attribute": "size", "labels": ["tier"], "keep": FILTER, "drop": [FILTER]}],
     },
     "tail_sampling": {
@@ -118,6 +129,7 @@ RULES = {
             "interval": "10s",
             "query_offset": "1s",
             "limit": 10,
+            "on_edges": True,
             "labels": {"team": "shop"},
             "rules": [
                 {"record": "recorded", "expr": "vector(42)", "labels": {"kind": "constant"}},
@@ -127,6 +139,16 @@ RULES = {
         }
     ]
 }
+
+RESOURCE = {
+    "apiVersion": "monitoring.coreos.com/v1",
+    "kind": "PrometheusRule",
+    "metadata": {"name": "shop"},
+    "spec": {"groups": [{"name": "resource", "rules": [{"record": "from_resource", "expr": "vector(3)"}]}]},
+    "status": {},
+}
+# These sections of a Kubernetes resource may have any fields.
+IGNORED_SECTIONS = "metadata", "status"
 
 SLOS = {
     "availability": 99.5,
@@ -138,7 +160,14 @@ SLOS = {
     "services": {"checkout": {"availability": 99.99, "latency": "off"}},
 }
 
-FILES = {"node.yaml": NODE, "kafka.yaml": WITH_KAFKA, "tenant.yaml": TENANT, "rules.yaml": RULES, "slos.yaml": SLOS}
+FILES = {
+    "node.yaml": NODE,
+    "kafka.yaml": WITH_KAFKA,
+    "tenant.yaml": TENANT,
+    "rules.yaml": RULES,
+    "resources.yaml": {"kind": "List", "items": [RESOURCE]},
+    "slos.yaml": SLOS,
+}
 
 
 def write(folder):
@@ -161,7 +190,9 @@ def _read(core, file, **options):
     write_file(core.directory, file.name, file.read_text())
     if file.stem == "tenant":
         return core.run_ctl("tenant", "apply", file.name, "--force", **options)
-    return core.run_ctl(file.stem.removesuffix("s"), "apply", file.name, "--tenant", TENANT["name"], **options)
+    return core.run_ctl(
+        "slo" if file.stem == "slos" else "rule", "apply", file.name, "--tenant", TENANT["name"], **options
+    )
 
 
 def unused_settings(core, folder):
@@ -184,7 +215,7 @@ def unused_settings(core, folder):
 def _sections(value):
     if isinstance(value, dict):
         yield value
-        value = list(value.values())
+        value = [part for name, part in value.items() if name not in IGNORED_SECTIONS]
     if isinstance(value, list):
         for element in value:
             yield from _sections(element)

@@ -1,5 +1,7 @@
 """What happens to the cluster that is recorded. Each step adds the questions that show what it has stored."""
 
+import json
+
 from testing.compatibility import configuration, telemetry
 from testing.harness import otlp, processes, remote_write, traffic, write_file
 from testing.harness.alerts import seconds_of
@@ -15,7 +17,7 @@ from testing.harness.waiting import eventually
 START = int(seconds_of("2021-01-15T12:00:00Z"))
 RETENTION = {"raw": "3d", "minutes": "10d", "hours": "40d"}
 EXEMPLAR_RETENTION = 14 * DAY
-SHOP = {"name": "shop", "metrics": {"sums": [{"name": "items", "attribute": "items"}]}}
+SHOP = {"name": "shop", "metrics": {"sums": [{"name": "items", "attribute": "items"}], "prices": [telemetry.PRICE]}}
 SAMPLED = {"tail_sampling": {"policies": [{"errors": True, "keep": "100%"}], "wait": "1h", "exemplars": False}}
 
 
@@ -38,7 +40,8 @@ def configs(issuer, directory="$DIRECTORY"):
         "all": destination | {"endpoint": "$SINK/all", "signals": ["traces", "logs", "metrics"]},
         "sampled": destination | {"endpoint": "$SINK/sampled", "sampled": True},
     }
-    return {"core": common | core, "edge": common | {"destinations": destinations}}
+    edge = {"destinations": destinations, "local_copy": {"retention": "1d"}}
+    return {"core": common | core, "edge": common | edge}
 
 
 def bootstrap(site, ask):
@@ -81,7 +84,11 @@ def administer(site, ask, stage):
     for name in stage, f"{stage}-revoked":
         site.keys[name] = site.create_key(name, "--tenant", stage, "--scope", "read", "--ttl", "90d")
     ctl("key", "revoke", f"{stage}-revoked")
-    ctl("edge", "token", "--region", stage, "--ttl", "1d", "--uses", "3")
+    ctl("edge", "token", "--region", stage, "--ttl", "1d", "--uses", "3", "--tenant", stage, "--label", "floor=2")
+    ctl("edge", "scope", site.edge.name, "--max-rate", f"{10 * len(stage)}MiB")
+    site.keys[f"{stage}-team"] = site.create_key(f"{stage}-team", "--tenant", stage, "--scope", "rules")
+    group = json.dumps({"name": "team", "rules": [{"record": "team", "expr": "vector(7)"}]})
+    assert site.client(f"{stage}-team").request(API, "POST", "/config/v1/rules/team", group).status == 202
     ctl("settings", "set", "cluster.replace_after", f"{len(stage)}h")
     for command in "pin", "reject":
         ctl("template", command, f"GET /{command}/*", "--service", "web", "--tenant", stage)
@@ -94,12 +101,14 @@ def administer(site, ask, stage):
     ask.api(f"{stage}-revoked", "labels", {}, "401")
     ask.ctl(f"template list --tenant {stage}", "pinned", "rejected")
     ask.ctl(f"rule show rules.yaml --tenant {stage}", "vector(42)")
+    ask.api(stage, "rules", {}, "vector(7)", fields="groups name rules query")
 
 
 def list_changes(ask):
     ask.ctl("tenant list", '"snapshot"', '"log"', fields="name keys")
     ask.ctl("key list", '"snapshot"', '"log"', may_grow=True)
     ask.ctl("token list", '"snapshot"', '"log"')
+    ask.ctl("edge list", str(30 << 20), fields="name scope tenants labels region max_rate")
     ask.ctl("settings show", "3h", "200d")
     ask.ctl("upgrade status", b"log".hex(), fields="latest")
     ask.ctl("audit --limit 0", "snapshot-revoked", "log-revoked", may_grow=True)
@@ -164,6 +173,9 @@ def store_history(site, ask):
     for age in DAY, DAY + 8 * HOUR:  # A day with several final runs gets their sum.
         _store(site, "days", START - age)
     ask.total("shop", f'sum(increase({CALLS}{{service_name="days"}}[2d]))', START - HOUR, 2 * telemetry.SPANS)
+    # This range has so many whole days that it reads the operation sums.
+    by_operation = f'sum by (span_name) (increase({CALLS}{{service_name=~"days|minutes"}}[8d]))'
+    ask.total("shop", by_operation, START, 3 * telemetry.SPANS)
     _store(site, "purged", START - 9 * HOUR)
     _store(site, "hidden", START - 10 * HOUR)
     _checkpoint(site)

@@ -17,6 +17,7 @@ DELTA, CUMULATIVE = 1, 2
 # A stage has data in each of so many seconds, which is enough for a run to keep sums beside its windows.
 STEPS = 40
 SPANS = 5 * STEPS
+PRICE = {"model": "small", "input": 2}
 
 
 def send(edge, stage, end):
@@ -63,6 +64,9 @@ def totals(stage):
         f"increase({PREFIX}dependency_calls_total{service}[1h])": 2,
         f'increase({PREFIX}inbound_calls_total{{service_name="{stage}-callee"}}[1h])': 1,
         f"increase({PREFIX}input_tokens_total{service}[1h])": 11,
+        f"increase({PREFIX}model_calls_total{service}[1h])": 1,
+        f"increase({PREFIX}model_cost_dollars_total{service}[1h])": 11 * PRICE["input"] / 10**6,
+        f"increase(traces_span_metrics_calls_total{job}[1h])": 5,
         f"increase({PREFIX}items_total{service}[1h])": 7,
         f"increase(orders_total{job}[1h])": 3,
         f"increase(basket_count{job}[1h])": 3,

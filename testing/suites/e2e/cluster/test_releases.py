@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from testing.compatibility import configuration, releases, telemetry
+from testing.compatibility import configuration, releases, scenario, telemetry
 from testing.compatibility.installation import Installation
 from testing.compatibility.questions import Question
 from testing.harness import otlp
@@ -55,6 +55,9 @@ def test_edge_delivers_its_backlog_exactly_once(release, site):
 
     site.core.start()
     site.point_edges_at(site.core)
+    if "local_copy" in site.edge.config:
+        calls = f'increase({telemetry.CALLS}{{service_name="recent"}}[3h])'
+        site.client("shop", site.edge).await_total(calls, telemetry.SPANS, scenario.START)
     await_answers(site, release / "backlog.jsonl")  # The retry would make up for spans that the journal has lost.
     telemetry.post(site.client("shop", site.edge), "traces", json.loads((release / "last-request.json").read_text()))
     # An error makes tail sampling keep the trace of the span `waiting`.
