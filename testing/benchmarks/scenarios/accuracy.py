@@ -12,6 +12,7 @@ from testing.harness import oracle, otlp, ports
 from testing.harness.client import CALLS, LATENCY, by_label, total
 from testing.harness.local_cluster import local_cluster
 from testing.harness.peers.collector import collector, scrape
+from testing.harness.peers.stores import prometheus_3
 from testing.harness.prometheus import prometheus, scrape_config
 from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
@@ -29,7 +30,8 @@ SHAPES = {
 QUANTILES = 0.5, 0.9, 0.99
 SECONDS, SPANS_PER_SECOND = 20, 1000  # of each service
 SAMPLED_SPANS = 500_000
-THEIR_LATENCY = "traces_span_metrics_duration_milliseconds_bucket"
+THEIR_NATIVE_LATENCY = "traces_span_metrics_duration_milliseconds"
+THEIR_LATENCY = f"{THEIR_NATIVE_LATENCY}_bucket"
 
 
 def add_arguments(parser):
@@ -51,6 +53,10 @@ def quantiles(directory, running, draw):
     core, *edges = running.enter_context(local_cluster(directory, 1, 2))
     counter = running.enter_context(collector(directory, {}, dimensions=[], flush_interval="1s"))
     theirs = running.enter_context(prometheus(directory, scrape_config("spans", counter.port(ports.SPAN_METRICS))))
+    native = running.enter_context(prometheus_3(directory / "native", "--web.enable-otlp-receiver"))
+    exponential = running.enter_context(
+        collector(directory, {}, dimensions=[], flush_interval="1s", exponential_to=native.url("/api/v1/otlp"))
+    )
     sent = collections.defaultdict(list)
 
     def send(edge, count):
@@ -59,7 +65,7 @@ def quantiles(directory, running, draw):
             for service in SHAPES
             for _ in range(count)
         ]
-        for receiver in edge, counter:
+        for receiver in edge, counter, exponential:
             otlp.send(receiver, batch, otlp.PROTOBUF)
         for span in batch:
             sent[span.service].append(span.duration_ns)
@@ -67,13 +73,20 @@ def quantiles(directory, running, draw):
     # Prometheus does not count the spans before the first scrape of a series.
     send(edges[0], 1)
     eventually(lambda: len(theirs.query(f'{THEIR_LATENCY}{{le="+Inf"}}')) == len(SHAPES))
+    native.await_total(f"histogram_count({THEIR_NATIVE_LATENCY})", len(SHAPES))
     for second in range(SECONDS):
         send(edges[second % 2], SPANS_PER_SECOND)
         time.sleep(1)
     for side, metric in (core, LATENCY), (theirs, THEIR_LATENCY):
         side.await_total(f'{metric}{{le="+Inf"}}', sum(map(len, sent.values())))
+    native.await_total(f"histogram_count({THEIR_NATIVE_LATENCY})", sum(map(len, sent.values())))
 
-    print_head("service", "quantile", "true, ms", "Tributary", "error, %", "Collector and Prometheus", "error, %")
+    sides = {
+        "Tributary": (core, LATENCY),
+        "Collector and Prometheus": (theirs, THEIR_LATENCY),
+        "the same with exponential histograms": (native, THEIR_NATIVE_LATENCY),
+    }
+    print_head("service", "quantile", "true, ms", *(title for name in sides for title in (name, "error, %")))
     for service, durations in sent.items():
         durations.sort()
         own = f'{{service_name="{service}"}}'
@@ -82,7 +95,7 @@ def quantiles(directory, running, draw):
         assert {float(le): count for le, count in buckets.items()} == expected, service
         for quantile in QUANTILES:
             true_ms, cells = durations[math.ceil(quantile * len(durations)) - 1] / 1e6, []
-            for side, metric in (core, LATENCY), (theirs, THEIR_LATENCY):
+            for side, metric in sides.values():
                 found = total(side.query(f"histogram_quantile({quantile}, sum by (le) (rate({metric}{own}[5m])))"))
                 cells += [found, f"{100 * (found / true_ms - 1):+.2f}"]
             print_row(service, quantile, true_ms, *cells)

@@ -45,6 +45,7 @@ def collector(
     sampler=None,
     actions=None,
     tail_sampling=None,
+    exponential_to=None,
 ):
     """Runs a Collector that passes spans to these exporters, and yields a client with the attribute `process`.
 
@@ -52,7 +53,8 @@ def collector(
     `span_metrics` connector and Tributary's default buckets, and serves the result on the port SPAN_METRICS.
     `sampler` is the configuration of a `probabilistic_sampler` that all spans pass first, and `actions` are those of an
     `attributes` processor. `tail_sampling` is the configuration of that processor, which spans pass
-    after they were counted.
+    after they were counted. With `exponential_to`, the connector makes exponential histograms, and sends all metrics to
+    that OTLP endpoint.
     """
     client = Client(ports.free_offset())
 
@@ -87,6 +89,10 @@ def collector(
         config["exporters"]["prometheus"] = endpoint(ports.SPAN_METRICS)
         pipelines["traces"]["exporters"].append("span_metrics")
         pipelines["metrics"] = {"receivers": ["span_metrics"], "exporters": ["prometheus"]}
+        if exponential_to:
+            connector["histogram"] = {"exponential": {"max_size": 160}}
+            config["exporters"]["otlphttp/metrics"] = {"endpoint": exponential_to}
+            pipelines["metrics"]["exporters"] = ["otlphttp/metrics"]
     if tail_sampling:
         config["processors"]["tail_sampling"] = tail_sampling
         if dimensions is not None:
