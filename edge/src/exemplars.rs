@@ -14,6 +14,7 @@
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 
 use futures::future::BoxFuture;
 use tributary_model::{Exemplar, ExemplarsByGroup, Family, GroupId, Tenant, encode_exemplars};
@@ -147,10 +148,11 @@ impl OpenExemplars {
         }
     }
 
-    /// Notes that a flush takes the spans that have been added so far, and end before this time.
-    pub(crate) fn begin_flush(&mut self, watermark_ms: i64) {
+    /// Notes that a flush takes the spans that have been added so far, except for those that end in
+    /// the time that stays open.
+    pub(crate) fn begin_flush(&mut self, open_ms: Range<i64>) {
         for open in &mut self.all {
-            open.is_flushed |= open.exemplar.end_ms < watermark_ms;
+            open.is_flushed |= !open_ms.contains(&open.exemplar.end_ms);
         }
     }
 
@@ -264,7 +266,7 @@ mod tests {
     /// Adds spans, and flushes them.
     fn add(open: &mut OpenExemplars, groups: &GroupTable, spans: &[(u32, u64, i64)]) -> u64 {
         let left_out = add_unflushed(open, groups, spans);
-        open.begin_flush(i64::MAX);
+        open.begin_flush(0..0);
         left_out
     }
 
@@ -316,17 +318,17 @@ mod tests {
     #[test]
     fn exemplars_wait_for_the_flush_that_has_their_spans() {
         let mut open = OpenExemplars::default();
-        let groups = groups(3);
+        let groups = groups(4);
         let proposed = |open: &mut OpenExemplars, over_ms| {
             let sent = decode_exemplars(&open.propose(over_ms, 1, &groups)[&ShardId(0)]).unwrap();
             Vec::from_iter(sent[&Tenant::default()].keys().map(|id| id.0))
         };
-        add_unflushed(&mut open, &groups, &[(0, 5, 69_999), (1, 5, 70_000)]);
-        open.begin_flush(70_000);
+        add_unflushed(&mut open, &groups, &[(0, 5, 69_999), (1, 5, 70_000), (3, 5, 100_000)]);
+        open.begin_flush(70_000..100_000);
         // This late span arrives during the flush.
         add_unflushed(&mut open, &groups, &[(2, 5, 0)]);
-        assert_eq!(proposed(&mut open, 70_000), [0]);
-        open.begin_flush(80_000);
+        assert_eq!(proposed(&mut open, 70_000), [0, 3]);
+        open.begin_flush(80_000..110_000);
         assert_eq!(proposed(&mut open, 80_000), [1, 2]);
     }
 

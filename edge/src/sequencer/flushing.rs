@@ -59,7 +59,11 @@ impl Sequencer {
             Ordering::Equal if !is_urgent => return,
             Ordering::Equal | Ordering::Less => (FlushScope::Ended { ahead_ms }, self.watermark_ms),
         };
-        self.exemplars.begin_flush(watermark_ms);
+        let open_until_ms = match scope {
+            FlushScope::FirstPart => i64::MAX,
+            _ => watermark_ms + ahead_ms,
+        };
+        self.exemplars.begin_flush(watermark_ms..open_until_ms);
         let span = debug_span!(target: "tributary::batch", "flush", watermark_ms);
         match self.flush(producer, scope, watermark_ms).instrument(span).await {
             Ok(()) => {
