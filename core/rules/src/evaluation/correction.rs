@@ -35,12 +35,12 @@ pub(crate) struct PresentAlerts {
 }
 
 impl Correction {
-    pub(crate) fn apply(self, state: &mut RuleState, now_ms: i64) {
+    /// Failures that were over by `since_ms` get no past alert.
+    pub(crate) fn apply(self, state: &mut RuleState, since_ms: i64, now_ms: i64) {
         if let Some(present) = self.present {
             present.apply(&mut state.alerts, now_ms);
         }
         let known = state.alerts.iter().filter(|alert| alert.labels.get(PAST).is_some()).count();
-        let since_ms = state.first_evaluated_ms.unwrap_or(i64::MIN);
         let past = self.past.into_iter().filter_map(|alert| as_past(alert, since_ms, now_ms));
         state.alerts.extend(past.take(MAX_PAST_ALERTS.saturating_sub(known)));
         state.alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
@@ -76,7 +76,6 @@ impl PresentAlerts {
     }
 }
 
-/// `None` if the failure was over before `since_ms`, when its rule was created.
 fn as_past(mut alert: Alert, since_ms: i64, now_ms: i64) -> Option<Alert> {
     let AlertPhase::Resolved { fired_ms, resolved_ms } = alert.phase else { return None };
     if resolved_ms <= since_ms {

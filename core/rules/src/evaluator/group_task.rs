@@ -256,7 +256,9 @@ impl GroupTask {
     ) -> Result<(), Deposed> {
         if let Some(state) = self.evaluation.state.rules.get_mut(&rule) {
             let before = state.clone();
-            correction.apply(state, self.context.now_ms());
+            // The rule that covers a service's SLO changes when other services come and go.
+            let created_ms = state.first_evaluated_ms.filter(|_| self.scheduled.file != SLO_FILE);
+            correction.apply(state, created_ms.unwrap_or(i64::MIN), self.context.now_ms());
             if *state != before {
                 self.save().await?;
                 self.notify();
