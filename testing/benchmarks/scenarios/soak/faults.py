@@ -29,6 +29,7 @@ OF_SLOW_DISK = *OF_SLOW_CORE, "TributaryDiskSlow"
 OF_LINK = ("TributaryCoreLinkBroken",)
 OF_CLOCK = ("TributaryCoreClockWrong",)
 OF_EDGE = "TributaryEdgeLagging", "TributaryRegionLagging", "TributaryTracesIncomplete", "TributarySiteCutOff"
+OF_SITE = "TributarySiteCutOff", *OF_EDGE
 OF_DESTINATION = ("TributaryDestinationLagging",)
 
 
@@ -80,7 +81,7 @@ def inject_faults(run):
 def cut_off_site(run):
     duration = run.end - run.start
     if not run.is_closed.wait(run.clock.seconds_until(run.start + CUT_BEGINS * duration)):
-        inject(run, Kind("a site is cut off", partitioned, run.cluster.edges[0], OF_EDGE), CUT_LASTS * duration)
+        inject(run, Kind("a site is cut off", partitioned, run.cluster.edges[0], OF_SITE), CUT_LASTS * duration)
 
 
 def schedule(run):
