@@ -17,7 +17,10 @@ import tomllib
 from testing.harness import ROOT
 
 RELEASES = ROOT / "testing/releases"
-VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+
+
+def current_version():
+    return tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 def releases():
@@ -28,7 +31,7 @@ def releases():
 
 def earlier_releases():
     """The folders of the releases before this version. The commit of a release has its own fixtures too."""
-    return [folder for folder in releases() if _numbers(folder.name) < _numbers(VERSION)]
+    return [folder for folder in releases() if _numbers(folder.name) < _numbers(current_version())]
 
 
 def _numbers(version):

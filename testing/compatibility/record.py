@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 from testing import builds
-from testing.compatibility import RELEASES, VERSION, configuration, names, protobuf, scenario
+from testing.compatibility import RELEASES, configuration, current_version, names, protobuf, scenario
 from testing.compatibility.expectations import Expectations
 from testing.compatibility.installation import Installation
 from testing.harness import ROOT, processes, tools, write_file
@@ -27,7 +27,7 @@ WORKING_DIRECTORY = "/proc/self/cwd"
 
 def main():
     argparse.ArgumentParser("make fixtures", description=__doc__).parse_args()
-    release = RELEASES / VERSION
+    release = RELEASES / current_version()
     if release.exists():
         sys.exit(f"{release} exists. Delete it first, but only if that version has not been released.")
     os.environ.update(builds.variables(["debug"]))

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from testing.compatibility import VERSION, earlier_releases, pinned
+from testing.compatibility import current_version, earlier_releases, pinned
 from testing.harness.client import CALLS, total
 from testing.suites.machines.machine import Machine, send_and_await
 
@@ -21,6 +21,7 @@ def previous_archive(tmp_path_factory):
 
 def test_the_installers_of_both_releases_work_together(previous_archive, site, archives):
     previous = earlier_releases()[-1].name
+    current = current_version()
     first, *others = cores = [Machine(site, f"core-{n}", f"198.18.0.{n}", "on-premises").boot() for n in (1, 2, 3)]
     edges = [Machine(site, f"edge-{n}", f"198.18.1.{n}", "on-premises").boot() for n in (1, 2)]
     client = first.install_first_core(previous_archive)
@@ -44,7 +45,7 @@ def test_the_installers_of_both_releases_work_together(previous_archive, site, a
         core.sh("apt-get install -y --no-install-recommends /opt/package.deb")
     old_release = others[0].sh(f"readlink -f {os.path.dirname(INSTALL)}")
     others[0].sh("tributary-install")
-    assert_works("half-way", previous, VERSION, previous, previous, previous)
+    assert_works("half-way", previous, current, previous, previous, previous)
     others[0].sh(f"{INSTALL} --archive {old_release}/tributary.tar.gz")
     assert_works("rolled-back", *[previous] * 5)
 
@@ -52,9 +53,9 @@ def test_the_installers_of_both_releases_work_together(previous_archive, site, a
         list(threads.map(lambda core: core.sh("tributary-install"), cores))
     # The installer of the previous release downloads the new one from the cores.
     edges[0].sh(INSTALL)
-    assert_works("upgraded", *[VERSION] * 4, previous)
+    assert_works("upgraded", *[current] * 4, previous)
     first.ctl("upgrade finish")
     for machine in first, *edges:
         machine.power_off()
         machine.boot()
-    assert_works("finished", *[VERSION] * 4, previous)
+    assert_works("finished", *[current] * 4, previous)
