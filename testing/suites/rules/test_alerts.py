@@ -73,7 +73,8 @@ def test_each_alert_is_notified_once_while_the_evaluator_fails(tmp_path, scale):
 
 @pytest.mark.long(minutes=7)
 def test_faults_raise_the_clusters_own_alerts_and_no_others(tmp_path):
-    names = "Watchdog CoreDown ShardsUnderReplicated EdgeLagging RegionLagging RulesFailing NotificationsFailing"
+    names = "Watchdog CoreDown ShardsUnderReplicated EdgeLagging RegionLagging SiteCutOff"
+    names += " RulesFailing NotificationsFailing"
     expected = {f"Tributary{name}" for name in names.split()}
     ambiguous = 'vector(1) + on () (vector(1) or label_replace(vector(1), "a", "b", "", ""))'
     failing = {"groups": [rule_group("failing", "15s", {"record": "ambiguous", "expr": ambiguous})]}
