@@ -137,7 +137,7 @@ class Machine:
     def boot(self):
         options = f"--detach --name {self.id} --hostname {self.name} --systemd always --no-hosts --dns none {LIMITS}"
         options += f" --network ns:/run/netns/{self.id} --memory {self.memory}"
-        options += " --cap-add SYS_ADMIN,NET_ADMIN --security-opt seccomp=unconfined"
+        options += " --cap-add SYS_ADMIN,NET_ADMIN,SYS_PTRACE --security-opt seccomp=unconfined"
         options += f" --device {':'.join(self.disk)}" if self.disk else ""
         run([*self.site.podman, "run", *options.split(), "--rootfs", self.root, "/sbin/init"])
         eventually(lambda: self.sh("systemctl is-active basic.target") == "active")
@@ -178,6 +178,10 @@ class Machine:
 
     def process_id(self):
         return self.sh("systemctl show --value -p MainPID tributary")
+
+    def program(self):
+        """The path of the binary that the node runs."""
+        return self.sh(f"readlink /proc/{self.process_id()}/exe")
 
 
 def tls_client(address, key, ca):

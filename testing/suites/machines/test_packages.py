@@ -36,8 +36,7 @@ def assert_runs(machine, archive):
     eventually(lambda: machine.sh("systemctl is-active tributary && tributary health"), every=1)
     sha256 = run(["sha256sum", archive]).stdout[:64]
     release = f"/opt/tributary/releases/{sha256[:16]}"
-    program = machine.sh(f"runuser -u tributary readlink /proc/{machine.process_id()}/exe")
-    assert program == f"{release}/bin/tributary"
+    assert machine.program() == f"{release}/bin/tributary"
     assert machine.sh(f"sha256sum {release}/tributary.tar.gz").startswith(sha256)
 
 

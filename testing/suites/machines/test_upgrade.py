@@ -33,7 +33,7 @@ def test_the_installers_of_both_releases_work_together(previous_archive, site, a
 
     def assert_works(stage, *versions):
         first.ctl("status --wait")
-        running = [machine.sh(f"/proc/{machine.process_id()}/exe --version") for machine in (*cores, *edges)]
+        running = [machine.sh(f"{machine.program()} --version") for machine in (*cores, *edges)]
         assert [text.split()[1] for text in running] == list(versions)
         stages.append(stage)
         send_and_await([client(edge.address) for edge in edges], client(first.address), stage)
