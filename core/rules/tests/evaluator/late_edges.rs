@@ -183,6 +183,38 @@ async fn slo_alerts_read_the_healed_results_until_the_long_windows_run_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn past_alert_of_an_slo_is_notified_although_another_objective_has_moved_its_rule() {
+    let objectives = |others| {
+        let services = format!("{{ {others} pay: {{ silent_for: 2m }} }}");
+        format!("{{ notify: true, availability: off, latency: off, services: {services} }}")
+    };
+    let mut world = World::with("").await;
+    let tenant = Tenant::default();
+    world.report_feed(1, &["pay"]).await;
+    let mut waiting = Vec::new();
+    for end_s in every_ten_seconds(0, 1500) {
+        if let 0 | 1100 = end_s {
+            let text = objectives(if end_s == 0 { "" } else { "cart: { silent_for: 5m }," });
+            let rules = &world.core.rules;
+            rules.apply_objectives(&tenant, Author::Operator, text).await.expect("valid");
+        }
+        world.until(end_s + 3).await;
+        if !(500..900).contains(&end_s) {
+            waiting.push(Spans { service: "pay", end_s, fast: 10, slow: 0, failed: 0 });
+        }
+        if !(400..1300).contains(&end_s) {
+            world.deliver(1, std::mem::take(&mut waiting), end_s).await;
+        }
+    }
+    expect![[r#"
+        510 firing TributarySiteCutOff warning
+        1304 resolved TributarySiteCutOff warning
+        1324 firing ServiceSilent 2024-10-04T00:11:00Z pay critical
+    "#]]
+    .assert_eq(&world.pages());
+}
+
+#[tokio::test(start_paused = true)]
 async fn outage_is_healed_although_the_core_restarts_during_and_after_it() {
     let restarts_s = vec![420, 800, 1310, 1340, 1350];
     let failures = vec![("pay", 500..700)];
