@@ -35,6 +35,11 @@ def test_health_is_good_as_soon_as_the_banner_is_printed(server):
         assert reply.json()["components"]["edge:local"]["status"] == "StatusOK"
 
 
+def test_head_request_claims_no_length_for_the_nodes_metrics(server):
+    reply = server.request(ports.SELF_METRICS, "HEAD", "/metrics")
+    assert reply.status == 200 and "content-length" not in reply.headers
+
+
 def test_restart_keeps_the_past_and_the_spans_that_were_acknowledged_last(server):
     start, before = int(time.time()) - 10, '{span_name="before"}'
     otlp.send(server, otlp.spans(25, "kept", "before"))
