@@ -181,7 +181,7 @@ impl Membership {
         self.has_mixed_builds() || self.staying().any(|(_, core)| newest_level(core) > self.level)
     }
 
-    fn has_mixed_builds(&self) -> bool {
+    pub fn has_mixed_builds(&self) -> bool {
         let builds = self.staying().map(|(_, core)| (&core.release, newest_level(core)));
         BTreeSet::from_iter(builds).len() > 1
     }

@@ -105,8 +105,10 @@ fn about_members(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
             "every shard has only two replicas, and stops when one fails: add a third core".into(),
         );
     }
-    if membership.is_upgrading() {
+    if membership.has_mixed_builds() {
         warnings.push("an upgrade is under way: once all cores run the new build, run 'tributary ctl upgrade finish'".into());
+    } else if membership.is_upgrading() {
+        warnings.push("all cores run the new build: run 'tributary ctl upgrade finish', after which you can no longer roll back".into());
     }
     warnings.extend(about_failed_releases(cluster));
     for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {

@@ -133,7 +133,7 @@ pub(crate) fn table_of_cores(status: &StatusResponse) -> String {
         let ms = core.round_trips_us.values().map(|us| us.div_ceil(1000));
         let round_trips =
             ms.clone().min().zip(ms.max()).map(|(least, most)| format!("{least} to {most} ms"));
-        let build = format!("{release}, format level {newest_level}");
+        let build = format!("{release}, up to level {newest_level}");
         [
             name(status, &node).into(),
             zone,

@@ -182,6 +182,7 @@ def test_history_backup_and_a_firing_alert_outlast_the_upgrade(tmp_path, previou
                 ended = int(time.time())
                 load.stop()
 
+            stop_edges(cluster)
             load.assert_exact_totals(cores)
             history.await_exact(cores)
             assert cores[0].ctl("loss", "list") == []
@@ -198,6 +199,12 @@ def test_history_backup_and_a_firing_alert_outlast_the_upgrade(tmp_path, previou
         history.await_exact([core])
         load.assert_exact_totals([core])
         assert_rules_have_no_gap(core.with_key(load.key, None), began, ended)
+
+
+def stop_edges(cluster):
+    """An edge sends what it has before it exits. A total that is still rising could pass through the right value."""
+    for edge in cluster.edges:
+        assert edge.stop() == 0
 
 
 def copy_of_backup(cluster, bucket):
@@ -239,6 +246,7 @@ def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(newest_level, 
         load.restart([*cores[:2], upgraded_edge], default_binary())
         if newest_level > level:
             assert "core-" in cores[0].ctl_refusal("upgrade", "finish")
+            assert "once all cores run the new build" in cores[0].ctl_text("status")
         # A change of the API keys has each core write its cluster metadata.
         cluster.create_key("half-way", "--tenant", "shop", "--scope", "read")
         load.await_progress()
@@ -247,6 +255,7 @@ def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(newest_level, 
         load.restart([cores[1], upgraded_edge], previous, kill=True)
         load.restart([*cores, upgraded_edge], default_binary())
         assert cores[0].ctl("status")["level"] == level
+        assert ("can no longer roll back" in cores[0].ctl_text("status")) == (newest_level > level)
         # A core copies what it cannot read from the others, so the totals would not show it.
         assert [node.name for node in (*cores, upgraded_edge) if "damaged" in node.log.read_text()] == []
 
@@ -261,9 +270,7 @@ def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(newest_level, 
         load.restart([old_edge], previous, kill=True)
         load.stop()
 
-    # An edge sends what it has before it exits. A total that is still rising could pass through the right value.
-    for edge in cluster.edges:
-        assert edge.stop() == 0
+    stop_edges(cluster)
     load.assert_exact_totals(cluster.running())
     assert cores[0].ctl("loss", "list") == []
     if newest_level > level:
