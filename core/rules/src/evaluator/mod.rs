@@ -87,7 +87,7 @@ impl EvaluatorService {
             }
             rules.report.lock().due_ms.get_or_insert(rules.clock.now_ms());
             if let Some(role) = Role::claim(cluster, rules.clock.now_ms()).await {
-                info!("this core evaluates the rules");
+                info!("this node evaluates the rules");
                 metrics.is_evaluator.set(1);
                 let context = Context::new(
                     rules.clone(),
@@ -109,7 +109,7 @@ impl EvaluatorService {
                     report.due_ms = due_ms;
                     report.notification_problems = problems;
                 }
-                info!("this core no longer evaluates the rules");
+                info!("this node no longer evaluates the rules");
             }
             sleep(LOOK_EVERY).await;
         }
