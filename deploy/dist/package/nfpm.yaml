@@ -24,6 +24,7 @@ contents:
   - { dst: /usr/share/doc/tributary, type: dir }
   - { src: LICENSE, dst: /usr/share/doc/tributary/copyright, file_info: { mode: 0644 } }
   - { src: DEPENDENCIES.txt, dst: /usr/share/doc/tributary/DEPENDENCIES.txt, file_info: { mode: 0644 } }
+  - { src: CHANGELOG.md, dst: /usr/share/doc/tributary/CHANGELOG.md, file_info: { mode: 0644 } }
   - { src: docs, dst: /usr/share/doc/tributary/docs, type: tree }
 scripts:
   postinstall: installed.sh

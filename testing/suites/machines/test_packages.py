@@ -50,7 +50,8 @@ def reboot(machine):
 def test_only_the_installer_changes_a_node(machine, archives, failing, kind):
     assert "No node is set up" in install_package(machine, archives.first, kind)
     machine.sh("tributary --version && ! systemctl cat tributary")
-    machine.sh("runuser -u nobody -- test -r /usr/share/doc/tributary/docs/guides/operations.md")
+    for document in "docs/guides/operations.md", "CHANGELOG.md":
+        machine.sh(f"runuser -u nobody -- test -r /usr/share/doc/tributary/{document}")
     machine.sh("tributary-install core --init")
     machine.sh("echo 'name: shop' | tributary ctl tenant apply -")
 
