@@ -14,6 +14,12 @@ import_key() { # name, key, options
     echo "$keys" | grep -q "^$name " || echo "$key" | tributary ctl key create "$name" --from-file - "$@" >/dev/null
 }
 
+# The cluster accepts 256 characters, of which the suffix of the second key takes seven.
+if [ -n "$API_KEY" ] && ! echo "$API_KEY" | grep -qx '[!-~]\{16,249\}'; then
+    echo "Correct TRIBUTARY_COMPOSE_API_KEY in .env: it needs 16 to 249 visible ASCII characters. No key was changed." >&2
+    exit 1
+fi
+
 # Only one of the two cores runs, depending on the profile.
 until use_core core /var/lib/single-core/data 2>/dev/null || use_core core-1 /var/lib/tributary/data 2>/dev/null; do
     echo "Waiting for a core."
@@ -22,13 +28,14 @@ done
 
 # The cluster cannot show a key, so its name tells whether it is the current one.
 current=dotenv-$(echo "$API_KEY" | sha256sum | cut -c1-8)
-for name in $(echo "$keys" | grep -o '^dotenv-[^ ]*' | grep -v "^$current"); do
-    tributary ctl key revoke "$name"
-done
 if [ -n "$API_KEY" ]; then
     import_key "$current" "$API_KEY" --tenant default --scope write,read
     import_key "$current-system" "$API_KEY-system" --tenant system --scope read
 fi
+# This comes last, so that the clients keep a key that works if the new one is refused.
+for name in $(echo "$keys" | grep -o '^dotenv-[^ ]*' | grep -v "^$current"); do
+    tributary ctl key revoke "$name"
+done
 
 # `docker compose up --wait` would fail if this container ended. It waits for the health check, which reads this file.
 touch /dev/shm/done

@@ -15,6 +15,7 @@ remote_write:
     url: "$REMOTE_WRITE_URL"
     match: ['{__name__=~".+"}']
 EOF
+    [ -z "$REMOTE_WRITE_RESEND" ] || echo "    resend: $REMOTE_WRITE_RESEND" >>$config
     # shellcheck disable=SC2016 # The node replaces this placeholder.
     [ -z "$REMOTE_WRITE_AUTHORIZATION" ] || echo '    headers: { Authorization: "${env:REMOTE_WRITE_AUTHORIZATION}" }' >>$config
 fi

@@ -67,6 +67,7 @@ services:
       <<: *node-environment
       REMOTE_WRITE_URL: ${TRIBUTARY_REMOTE_WRITE_URL:-http://host.docker.internal:8428/api/v1/write}
       REMOTE_WRITE_AUTHORIZATION: ${TRIBUTARY_REMOTE_WRITE_AUTHORIZATION:-}
+      REMOTE_WRITE_RESEND: ${TRIBUTARY_REMOTE_WRITE_RESEND:-}
   no-collector:
     <<: *single-core
     profiles: [no-collector]

@@ -6,6 +6,7 @@ import time
 import pytest
 
 from testing.harness import otlp, ports, remote_write, write_file
+from testing.harness.alerts import rule_group
 from testing.harness.client import CALLS, Client
 from testing.harness.peers import collector, prometheus_image
 from testing.harness.prometheus import scrape_config
@@ -157,8 +158,10 @@ def test_no_prometheus_is_scraped_by_the_users_prometheus(docker):
 
 def test_no_vm_writes_to_the_users_store(docker):
     start_own_prometheus(docker, ports.API_ALIAS, {}, {"basic_auth_users": USERS})
-    docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY=KEY, TRIBUTARY_REMOTE_WRITE_AUTHORIZATION=BASIC)
+    settings = {"TRIBUTARY_REMOTE_WRITE_AUTHORIZATION": BASIC, "TRIBUTARY_REMOTE_WRITE_RESEND": "1m"}
+    docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY=KEY, **settings)
     start(docker, "no-vm")
+    assert "resend: 1m" in docker.compose("exec no-vm /shell/cat /dev/shm/tributary.yaml")
     assert_key_protects(docker, 4317, 4318, 9090)
     send_and_await([outsider()], Client(ALIAS).with_headers({"Authorization": BASIC}, None), "written")
 
@@ -179,6 +182,19 @@ def test_no_collector_receives_from_the_users_collector(docker, tmp_path):
         send_and_await([own], outsider(), "collected")
 
 
+def test_readme_moves_the_ports_and_loads_a_rule_file(docker):
+    readme = (docker.checkout / "deploy/compose/README.md").read_text()
+    write_file(docker.checkout, "compose.override.yaml", re.search("```yaml\n(services:.*?)```", readme, re.S)[1])
+    start(docker, "no-collector")
+    moved = Client(9190 - ports.API)
+    assert not public_ports(docker) and moved.is_up() and not Client().is_up() and not Client(ALIAS).is_up()
+    group = rule_group("constants", "10s", {"record": "seven", "expr": "vector(7)"})
+    write_file(docker.checkout, "rules.yml", {"groups": [group]})
+    for words in re.findall(r"^docker compose (.*rules\.yml.*)", readme, re.M):
+        docker.compose(words.replace("core-1", "no-collector"))
+    moved.await_total("seven", 7)
+
+
 def test_vm_only_stores_samples_and_follows_the_key_in_dotenv(docker):
     docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY=KEY)
     start(docker, "vm-only")
@@ -191,11 +207,11 @@ def test_vm_only_stores_samples_and_follows_the_key_in_dotenv(docker):
     assert_key_protects(docker, 8428, key=SECOND_KEY)
     assert is_refused(8428, KEY) and is_refused(8428, f"{KEY}-system")
 
-    # A key that the cluster refuses opens nothing.
+    # An invalid key opens nothing, and revokes nothing.
     docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY="short")
     docker.compose("--profile vm-only up -d --wait", fails=True)
-    assert "16 to 256" in docker.compose("logs api-key")
-    assert is_refused(8428, None) and is_refused(8428, "short")
+    assert "16 to 249" in docker.compose("logs api-key")
+    assert is_refused(8428, None) and is_refused(8428, "short") and not is_refused(8428, SECOND_KEY)
 
     docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY=KEY, TRIBUTARY_PUBLISH_ADDRESS="127.0.0.1")
     start(docker, "vm-only")
