@@ -331,6 +331,28 @@ async fn many_decisions_are_published_in_parts_and_again_for_a_new_relay() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn decisions_that_a_new_relay_repeats_take_a_quarter_of_their_memory_again() {
+    let world = usual_world();
+    let edge = world.start().await;
+    edge.send("a", spans(0..1)).await.unwrap();
+    let decision = |number| Decision { trace: trace(number), threshold: Threshold::ALWAYS };
+    let of_others = Decision::encode_all(&Vec::from_iter((1..=10_000).map(decision)));
+    let mut bytes_per_trace = Vec::new();
+    for relay in 1..=4 {
+        let answer = SharedDecisions { relay, ..Default::default() };
+        let decisions = vec![of_others.clone().into()];
+        world.set_answer(Some(SharedDecisions { decisions, ..answer.clone() }));
+        world.answered.notified().await;
+        world.set_answer(Some(answer));
+        sleep(Duration::from_secs(30)).await;
+        bytes_per_trace.push(edge.metric("memory_bytes")[0] as u64 / 10_000);
+    }
+    assert_eq!(bytes_per_trace, [100, 124, 148, 172]);
+    sleep(Duration::from_secs(400)).await;
+    assert_eq!(edge.metric("memory_bytes"), [0.0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_decision_that_an_earlier_relay_got_does_not_count_as_unpublished() {
     let world = usual_world();
     let edge = world.start().await;

@@ -14,10 +14,11 @@ use crate::message::span::{Span, TraceId};
 /// Records stay this much longer than the tenant's `wait`. So a decision need not be repeated
 /// within this time, and it has time to travel.
 pub(super) const MARGIN_MS: i64 = 15_000;
-/// The memory of a record besides its lists, and of a decision in its record and in the table, in
-/// bytes.
+/// The memory of a record besides its lists, in bytes.
 const RECORD_BYTES: usize = 160;
-const DECISION_BYTES: usize = 100;
+/// The memory of a kept trace in the table, in bytes. It has only one entry there, although each new
+/// relay repeats its decision.
+const KEPT_TRACE_BYTES: u64 = 76;
 
 #[derive(Default)]
 pub(super) struct Waiting {
@@ -78,11 +79,9 @@ impl Waiting {
         let last = record.index;
         let last_ms = record.summary.time_ms;
         for &Decision { trace, threshold } in &record.summary.decisions {
-            let known = self.kept.entry(trace).or_insert(KeptTrace {
-                threshold,
-                first: last,
-                last,
-                last_ms,
+            let known = self.kept.entry(trace).or_insert_with(|| {
+                self.memory_bytes += KEPT_TRACE_BYTES;
+                KeptTrace { threshold, first: last, last, last_ms }
             });
             *known = KeptTrace {
                 threshold: threshold.min(known.threshold),
@@ -110,6 +109,7 @@ impl Waiting {
         for Decision { trace, .. } in &record.summary.decisions {
             if self.kept.get(trace).is_some_and(|known| known.last == record.index) {
                 self.kept.remove(trace);
+                self.memory_bytes -= KEPT_TRACE_BYTES;
             }
         }
         self.memory_bytes -= record.memory_bytes();
@@ -204,7 +204,7 @@ impl WaitingRecord {
 
     fn memory_bytes(&self) -> u64 {
         let Summary { decisions, traces, .. } = &self.summary;
-        (RECORD_BYTES + DECISION_BYTES * decisions.len() + size_of_val(&traces[..])) as u64
+        (RECORD_BYTES + size_of_val(&decisions[..]) + size_of_val(&traces[..])) as u64
     }
 }
 
