@@ -4,6 +4,7 @@
 //! have their decisions on disk, and publish them again when another relay responds.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter::repeat;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -26,8 +27,8 @@ metric_specs! {
 
 /// Memory for decisions. Beyond it, the tenant that has most loses its oldest.
 const LIMIT_BYTES: usize = 64 << 20;
-/// The memory of a publication besides its decisions, in bytes.
-const OVERHEAD_BYTES: usize = 96;
+/// The memory of a publication besides its decisions and their ages, in bytes.
+const OVERHEAD_BYTES: usize = 128;
 /// A response ends with the publication that reaches this size.
 const RESPONSE_BYTES: usize = 256 << 10;
 /// How long decisions are kept beyond the tenant's `wait`, for an edge that is down.
@@ -74,8 +75,11 @@ struct TenantDecisions {
 
 struct Publication {
     position: u64,
+    arrived: Instant,
     expires: Instant,
     decisions: Bytes,
+    /// The age of each decision when it arrived.
+    ages_seconds: Box<[u32]>,
 }
 
 #[async_trait]
@@ -146,22 +150,32 @@ impl Relay {
         let others = held.rates.iter().filter(|(sender, _)| **sender != request.sender);
         let spans_per_second = others.map(|(_, (rate, _))| rate).sum();
         held.rates.insert(request.sender, (request.spans_per_second.max(0.0), now));
-        let (decisions, unread) =
-            held.read(if request.relay == self.id { request.position } else { 0 });
+        let mut response = held.read(if request.relay == self.id { request.position } else { 0 });
         if !request.decisions.is_empty() {
-            held.bytes += request.decisions.len() + OVERHEAD_BYTES;
-            held.publications.push_back(Publication {
+            let count = request.decisions.len() / ShareDecisions::BYTES_PER_DECISION;
+            let publication = Publication {
                 position: self.next_position,
+                arrived: now,
                 expires: now + wait + KEEP_LONGER,
                 // Otherwise it would keep the buffer of the whole request.
                 decisions: Bytes::copy_from_slice(&request.decisions),
-            });
+                ages_seconds: request
+                    .ages_seconds
+                    .iter()
+                    .copied()
+                    .chain(repeat(0))
+                    .take(count)
+                    .collect(),
+            };
+            held.bytes += publication.memory_bytes();
+            held.publications.push_back(publication);
             self.next_position += 1;
             self.evict();
         }
-        let position = unread.unwrap_or(self.next_position);
-        let has_more = unread.is_some();
-        SharedDecisions { decisions, relay: self.id, position, has_more, spans_per_second }
+        if !response.has_more {
+            response.position = self.next_position;
+        }
+        SharedDecisions { relay: self.id, spans_per_second, ..response }
     }
 
     fn expire(&mut self) {
@@ -189,27 +203,40 @@ impl Relay {
 }
 
 impl TenantDecisions {
-    /// Returns the decisions from a position on, and the position of those that do not fit into the
-    /// response.
-    fn read(&self, position: u64) -> (Vec<Bytes>, Option<u64>) {
+    /// Returns the decisions from a position on. If not all fit into the response, it has the
+    /// position of the others.
+    fn read(&self, position: u64) -> SharedDecisions {
         let first = self.publications.partition_point(|older| older.position < position);
-        let mut decisions = Vec::new();
+        let mut response = SharedDecisions::default();
         let mut bytes = 0;
         for publication in self.publications.range(first..) {
             if bytes >= RESPONSE_BYTES {
-                return (decisions, Some(publication.position));
+                return SharedDecisions {
+                    has_more: true,
+                    position: publication.position,
+                    ..response
+                };
             }
             bytes += publication.decisions.len();
-            decisions.push(publication.decisions.clone());
+            response.decisions.push(publication.decisions.clone());
+            let held_seconds = publication.arrived.elapsed().as_secs() as u32;
+            let ages = publication.ages_seconds.iter().map(|age| age.saturating_add(held_seconds));
+            response.ages_seconds.extend(ages);
         }
-        (decisions, None)
+        response
     }
 
     fn remove_oldest(&mut self) -> usize {
         let oldest = self.publications.pop_front();
-        let bytes = oldest.map_or(0, |oldest| oldest.decisions.len() + OVERHEAD_BYTES);
+        let bytes = oldest.map_or(0, |oldest| oldest.memory_bytes());
         self.bytes -= bytes;
         bytes
+    }
+}
+
+impl Publication {
+    fn memory_bytes(&self) -> usize {
+        OVERHEAD_BYTES + self.decisions.len() + size_of_val(&*self.ages_seconds)
     }
 }
 
@@ -231,6 +258,7 @@ mod tests {
             position: last.position,
             spans_per_second: 10.0,
             sender: sender.into(),
+            ages_seconds: Vec::new(),
         };
         relay.share(Tenant::new(tenant).unwrap(), request, Duration::ZERO)
     }
@@ -271,6 +299,20 @@ mod tests {
             last = share(&mut relay, "noisy", "south", b"", &last);
             !last.has_more
         });
-        assert_eq!(answers, Some(LIMIT_BYTES / (RESPONSE_BYTES + OVERHEAD_BYTES)));
+        let ages_bytes = 4 * (RESPONSE_BYTES / ShareDecisions::BYTES_PER_DECISION);
+        assert_eq!(answers, Some(LIMIT_BYTES / (RESPONSE_BYTES + ages_bytes + OVERHEAD_BYTES)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_decision_has_one_age_which_grows_in_the_relay() {
+        let mut relay = Relay::new(1);
+        for ages_seconds in [vec![200, 100], vec![], vec![u32::MAX, 5, 6, 7]] {
+            let decisions = vec![0; 2 * ShareDecisions::BYTES_PER_DECISION].into();
+            let request = ShareDecisions { decisions, ages_seconds, ..Default::default() };
+            relay.share(Tenant::new("shop").unwrap(), request, Duration::ZERO);
+            tokio::time::sleep(Duration::from_secs(10)).await;
+        }
+        let response = share(&mut relay, "shop", "south", b"", &SharedDecisions::default());
+        assert_eq!(response.ages_seconds, [230, 130, 20, 20, u32::MAX, 15]);
     }
 }

@@ -1,15 +1,16 @@
 //! Publishes a tenant's decisions on the relay, and writes those of other edges to the waiting log.
 
+use std::iter::repeat;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use tributary_model::Limit;
-use tributary_proto::link::ShareDecisions;
+use tributary_proto::link::{ShareDecisions, SharedDecisions};
 
 use super::record::Decision;
 use super::tenant::TenantSampler;
-use super::waiting::Waiting;
+use super::waiting::{MARGIN_MS, Waiting};
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
 /// The delay between exchanges while either side has more than fits into one message.
@@ -55,6 +56,10 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     // The first request only finds the relay.
     let most = if relay == 0 { 0 } else { Limit::DECISION_BYTES.allowed / Decision::BYTES };
     let (own, published) = sampler.state().waiting.unpublished(most);
+    let now_ms = sampler.environment.options.clock.now_ms();
+    let age = |time_ms: i64| ((now_ms - time_ms) / 1000).clamp(0, u32::MAX.into()) as u32;
+    let (own, ages_seconds): (Vec<_>, _) =
+        own.into_iter().map(|(decision, time_ms)| (decision, age(time_ms))).unzip();
     let request = ShareDecisions {
         tenant: sampler.tenant.to_string(),
         decisions: Decision::encode_all(&own).into(),
@@ -62,6 +67,7 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
         position,
         spans_per_second: sampler.state().rate.own(),
         sender: String::new(),
+        ages_seconds,
     };
     let answer = sampler.environment.options.relay.share(request).await?;
     sampler.metrics.published_decisions.add(own.len() as u64);
@@ -71,10 +77,29 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     } else {
         sampler.state().waiting.change_relay(answer.relay);
     }
-    let decisions =
-        answer.decisions.iter().flat_map(|encoded| Decision::decode_all(encoded)).collect();
+    let decisions = new_decisions(sampler, &answer);
     sampler.check_capacity().map_err(|error| error.to_string())?;
     sampler.add_decisions(decisions, false).await.map_err(|error| error.to_string())?;
     sampler.state().waiting.relay_position = answer.position;
     Ok(answer.relay == relay && !answer.has_more && own.len() < most)
+}
+
+/// Leaves out what a new relay repeats. These decisions would take memory for another wait.
+fn new_decisions(sampler: &TenantSampler, answer: &SharedDecisions) -> Vec<Decision> {
+    let now_ms = sampler.environment.options.clock.now_ms();
+    let wait_ms = sampler.policies().config.wait.as_ms() as i64;
+    let state = sampler.state();
+    // The wait of an older decision was already over when this edge last had all decisions.
+    let oldest_ms = state.last_in_step.map_or(i64::MIN, |in_step| {
+        now_ms - in_step.elapsed().as_millis() as i64 - wait_ms - MARGIN_MS
+    });
+    let ages = answer.ages_seconds.iter().copied().chain(repeat(0));
+    let decisions = answer.decisions.iter().flat_map(|encoded| Decision::decode_all(encoded));
+    decisions
+        .zip(ages.map(|age| now_ms - 1000 * i64::from(age)))
+        .filter(|(decision, time_ms)| {
+            *time_ms >= oldest_ms && !state.waiting.knows(decision, *time_ms)
+        })
+        .map(|(decision, _)| decision)
+        .collect()
 }

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use tributary_model::Threshold;
 use tributary_model::codec::{Reader, Writer};
+use tributary_proto::link::ShareDecisions;
 
 use crate::addressed_entry::AddressedEntry;
 use crate::message::span::TraceId;
@@ -49,7 +50,7 @@ pub(crate) fn hash(trace: TraceId) -> u32 {
 }
 
 impl Decision {
-    pub(crate) const BYTES: usize = 24;
+    pub(crate) const BYTES: usize = ShareDecisions::BYTES_PER_DECISION;
 
     pub(crate) fn encode_all(decisions: &[Decision]) -> Vec<u8> {
         let bytes = |one: &Decision| one.trace.into_iter().chain(one.threshold.0.to_le_bytes());

@@ -39,6 +39,7 @@ struct World {
     answer: Mutex<Option<SharedDecisions>>,
     answered: Notify,
     published: Mutex<Vec<Decision>>,
+    published_ages: Mutex<Vec<u32>>,
     sampled: Arc<Server>,
     unsampled: Arc<Server>,
 }
@@ -70,6 +71,7 @@ impl World {
             answer,
             answered: Notify::new(),
             published: Default::default(),
+            published_ages: Default::default(),
             sampled: Default::default(),
             unsampled: Default::default(),
         })
@@ -134,6 +136,20 @@ impl World {
     fn set_answer(&self, answer: Option<SharedDecisions>) {
         *self.answer.lock() = answer;
     }
+
+    /// The next answer of this relay keeps these traces, and the later ones keep none.
+    async fn answer_once(&self, relay: u64, traces: Range<u64>, age_seconds: Option<u32>) {
+        let decision = |number| Decision { trace: trace(number), threshold: Threshold::ALWAYS };
+        let kept = Vec::from_iter(traces.map(decision));
+        let empty = SharedDecisions { relay, ..Default::default() };
+        self.set_answer(Some(SharedDecisions {
+            decisions: vec![Decision::encode_all(&kept).into()],
+            ages_seconds: age_seconds.map_or_else(Vec::new, |age| vec![age; kept.len()]),
+            ..empty.clone()
+        }));
+        self.answered.notified().await;
+        self.set_answer(Some(empty));
+    }
 }
 
 impl Running {
@@ -177,6 +193,7 @@ impl DecisionRelay for World {
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
         let answer = self.answer.lock().clone().ok_or("it is down")?;
         self.published.lock().extend(Decision::decode_all(&request.decisions));
+        self.published_ages.lock().extend(request.ages_seconds);
         self.answered.notify_waiters();
         Ok(answer)
     }
@@ -331,25 +348,71 @@ async fn many_decisions_are_published_in_parts_and_again_for_a_new_relay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn decisions_that_a_new_relay_repeats_take_a_quarter_of_their_memory_again() {
+async fn decisions_that_a_new_relay_repeats_take_no_memory() {
+    let world = usual_world();
+    let edge = world.start().await;
+    let mut bytes_per_trace = Vec::new();
+    // The wait ends after the third relay, and the fourth still has the decisions.
+    for (relay, age_seconds) in (1..).zip([0, 110, 220, 330]) {
+        edge.send("a", spans(0..1)).await.unwrap();
+        world.answer_once(relay, 1..10_001, Some(age_seconds)).await;
+        sleep(Duration::from_secs(5)).await;
+        bytes_per_trace.push(edge.metric("memory_bytes")[0] as u64 / 10_000);
+        sleep(Duration::from_secs(104)).await;
+    }
+    assert_eq!(bytes_per_trace, [100, 100, 100, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn decisions_that_a_relay_repeats_without_ages_take_a_quarter_of_their_memory_again() {
     let world = usual_world();
     let edge = world.start().await;
     edge.send("a", spans(0..1)).await.unwrap();
-    let decision = |number| Decision { trace: trace(number), threshold: Threshold::ALWAYS };
-    let of_others = Decision::encode_all(&Vec::from_iter((1..=10_000).map(decision)));
     let mut bytes_per_trace = Vec::new();
     for relay in 1..=4 {
-        let answer = SharedDecisions { relay, ..Default::default() };
-        let decisions = vec![of_others.clone().into()];
-        world.set_answer(Some(SharedDecisions { decisions, ..answer.clone() }));
-        world.answered.notified().await;
-        world.set_answer(Some(answer));
+        world.answer_once(relay, 1..10_001, None).await;
         sleep(Duration::from_secs(30)).await;
         bytes_per_trace.push(edge.metric("memory_bytes")[0] as u64 / 10_000);
     }
     assert_eq!(bytes_per_trace, [100, 124, 148, 172]);
     sleep(Duration::from_secs(400)).await;
     assert_eq!(edge.metric("memory_bytes"), [0.0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn decisions_that_were_missed_during_an_outage_count_although_they_are_old() {
+    let world = usual_world();
+    let edge = world.start().await;
+    edge.send("a", spans(0..1)).await.unwrap();
+    world.answer_once(1, 1..2, Some(0)).await;
+    sleep(Duration::from_secs(5)).await;
+    world.set_answer(None);
+    sleep(Duration::from_secs(200)).await;
+    edge.send("a", spans(2..3)).await.unwrap();
+    // Another edge has decided on the first trace again, which extends its wait.
+    world.answer_once(2, 1..2, Some(100)).await;
+    sleep(Duration::from_secs(5)).await;
+    world.set_answer(None);
+    sleep(Duration::from_secs(200)).await;
+    edge.send("a", spans(1..2)).await.unwrap();
+    world.answer_once(3, 2..3, Some(400)).await;
+    let mut arrived = world.arrived_after(5).await;
+    arrived.sort();
+    assert_eq!(arrived, with_state([1, 2], "ot=th:0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_relay_gets_the_age_of_each_decision() {
+    let world = usual_world();
+    let edge = world.start().await;
+    for number in 0..2 {
+        edge.send("a", failed(number..number + 1)).await.unwrap();
+        sleep(Duration::from_millis(100_100)).await;
+    }
+    world.published_ages.lock().clear();
+    world.answer_once(2, 0..0, None).await;
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(*world.published_ages.lock(), [202, 101]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,8 +16,8 @@ use crate::message::span::{Span, TraceId};
 pub(super) const MARGIN_MS: i64 = 15_000;
 /// The memory of a record besides its lists, in bytes.
 const RECORD_BYTES: usize = 160;
-/// The memory of a kept trace in the table, in bytes. It has only one entry there, although each new
-/// relay repeats its decision.
+/// The memory of a kept trace in the table, in bytes. It has only one entry there, however many
+/// decisions keep it.
 const KEPT_TRACE_BYTES: u64 = 76;
 
 #[derive(Default)]
@@ -67,11 +67,12 @@ pub(super) struct Round {
 }
 
 impl Waiting {
-    /// Whether a decision adds nothing to one that was written a moment ago.
-    pub(super) fn knows(&self, decision: &Decision, now_ms: i64) -> bool {
+    /// Whether a decision of this time adds nothing to one that was written a moment before it, or
+    /// later.
+    pub(super) fn knows(&self, decision: &Decision, time_ms: i64) -> bool {
         let known = self.kept.get(&decision.trace);
         known.is_some_and(|known| {
-            known.threshold <= decision.threshold && now_ms < known.last_ms + MARGIN_MS
+            known.threshold <= decision.threshold && time_ms < known.last_ms + MARGIN_MS
         })
     }
 
@@ -128,14 +129,15 @@ impl Waiting {
         self.records.iter().rev().any(|record| record.summary.is_own)
     }
 
-    /// Up to `most` own decisions that are not published, and the position after them.
-    pub(super) fn unpublished(&self, most: usize) -> (Vec<Decision>, DecisionPosition) {
+    /// Up to `most` own decisions that are not published, each with its time, and the position
+    /// after them.
+    pub(super) fn unpublished(&self, most: usize) -> (Vec<(Decision, i64)>, DecisionPosition) {
         let mut decisions = Vec::new();
         let mut end = self.published;
         for record in self.records_from(self.published.0) {
             let left = record.own_decisions_from(self.published);
             let (taken, rest) = left.split_at(left.len().min(most - decisions.len()));
-            decisions.extend_from_slice(taken);
+            decisions.extend(taken.iter().map(|decision| (*decision, record.summary.time_ms)));
             end = (record.index, record.summary.decisions.len() - rest.len());
             if !rest.is_empty() {
                 break;
