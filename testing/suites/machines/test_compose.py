@@ -158,12 +158,14 @@ def test_no_prometheus_is_scraped_by_the_users_prometheus(docker):
 
 def test_no_vm_writes_to_the_users_store(docker):
     start_own_prometheus(docker, ports.API_ALIAS, {}, {"basic_auth_users": USERS})
-    settings = {"TRIBUTARY_REMOTE_WRITE_AUTHORIZATION": BASIC, "TRIBUTARY_REMOTE_WRITE_RESEND": "1m"}
-    docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY=KEY, **settings)
+    docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY=KEY, TRIBUTARY_REMOTE_WRITE_AUTHORIZATION=BASIC)
     start(docker, "no-vm")
-    assert "resend: 1m" in docker.compose("exec no-vm /shell/cat /dev/shm/tributary.yaml")
     assert_key_protects(docker, 4317, 4318, 9090)
     send_and_await([outsider()], Client(ALIAS).with_headers({"Authorization": BASIC}, None), "written")
+
+    docker.write_dotenv(TRIBUTARY_REMOTE_WRITE_RESEND="1m")
+    start(docker, "no-vm")
+    assert "resend: 1m" in docker.compose("exec no-vm /shell/cat /dev/shm/tributary.yaml")
 
 
 @pytest.mark.needs("collector")
@@ -172,8 +174,8 @@ def test_no_collector_receives_from_the_users_collector(docker, tmp_path):
     exporter = {"endpoint": "localhost:4327", "tls": {"insecure": True}, "headers": {"x-api-key": KEY}}
     config = {
         "receivers": {"otlp": {"protocols": protocols}},
-        "exporters": {"otlp/tributary": exporter},
-        "service": {"pipelines": {"traces": {"receivers": ["otlp"], "exporters": ["otlp/tributary"]}}},
+        "exporters": {"otlp_grpc/tributary": exporter},
+        "service": {"pipelines": {"traces": {"receivers": ["otlp"], "exporters": ["otlp_grpc/tributary"]}}},
     }
     with collector.running(tmp_path, Client(), config) as own:
         docker.write_dotenv(TRIBUTARY_COMPOSE_API_KEY=KEY)
