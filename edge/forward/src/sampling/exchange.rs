@@ -56,10 +56,7 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     // The first request only finds the relay.
     let most = if relay == 0 { 0 } else { Limit::DECISION_BYTES.allowed / Decision::BYTES };
     let (own, published) = sampler.state().waiting.unpublished(most);
-    let now_ms = sampler.environment.options.clock.now_ms();
-    let age = |time_ms: i64| ((now_ms - time_ms) / 1000).clamp(0, u32::MAX.into()) as u32;
-    let (own, ages_seconds): (Vec<_>, _) =
-        own.into_iter().map(|(decision, time_ms)| (decision, age(time_ms))).unzip();
+    let (own, ages_seconds): (Vec<_>, _) = own.into_iter().unzip();
     let request = ShareDecisions {
         tenant: sampler.tenant.to_string(),
         decisions: Decision::encode_all(&own).into(),
@@ -73,7 +70,7 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     sampler.metrics.published_decisions.add(own.len() as u64);
     sampler.state().rate.other_edges = answer.spans_per_second;
     if answer.relay == relay {
-        sampler.state().waiting.published = published;
+        sampler.state().waiting.set_published(published);
     } else {
         sampler.state().waiting.change_relay(answer.relay);
     }
@@ -89,7 +86,7 @@ fn new_decisions(sampler: &TenantSampler, answer: &SharedDecisions) -> Vec<Decis
     let now_ms = sampler.environment.options.clock.now_ms();
     let wait_ms = sampler.policies().config.wait.as_ms() as i64;
     let state = sampler.state();
-    // The wait of an older decision was already over when this edge last had all decisions.
+    // An older decision was published a whole wait before this edge last had all decisions.
     let oldest_ms = state.last_in_step.map_or(i64::MIN, |in_step| {
         now_ms - in_step.elapsed().as_millis() as i64 - wait_ms - MARGIN_MS
     });

@@ -412,7 +412,24 @@ async fn a_new_relay_gets_the_age_of_each_decision() {
     world.published_ages.lock().clear();
     world.answer_once(2, 0..0, None).await;
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(*world.published_ages.lock(), [202, 101]);
+    // The exchanges come once a second.
+    let ages = world.published_ages.lock();
+    assert!(matches!(ages[..], [199..=201, 99..=101]), "{ages:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_age_of_a_decision_counts_from_the_end_of_the_outage_in_which_it_was_made() {
+    let world = usual_world();
+    let edge = world.start().await;
+    world.set_answer(None);
+    edge.send("a", failed(0..1)).await.unwrap();
+    sleep(Duration::from_secs(200)).await;
+    for relay in [1, 2] {
+        world.answer_once(relay, 0..0, None).await;
+        sleep(Duration::from_secs(50)).await;
+    }
+    let ages = world.published_ages.lock();
+    assert!(matches!(ages[..], [0, 49..=51]), "{ages:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -294,6 +294,7 @@ fn in_memory(index: Index, Record { summary, request }: Record, bytes: usize) ->
         summary,
         spans: request.map_or(0, |request| request.entry.items),
         disk_bytes: bytes as u64,
+        first_published: Default::default(),
     }
 }
 

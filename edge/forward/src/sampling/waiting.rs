@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use tokio::time::Instant;
 use tributary_model::Threshold;
 use tributary_wal::Index;
 
@@ -43,6 +44,8 @@ pub(super) struct WaitingRecord {
     pub(super) summary: Summary,
     pub(super) spans: u32,
     pub(super) disk_bytes: u64,
+    /// When a relay first had all its decisions, since the start of this process.
+    pub(super) first_published: OnceLock<Instant>,
 }
 
 struct KeptTrace {
@@ -129,21 +132,32 @@ impl Waiting {
         self.records.iter().rev().any(|record| record.summary.is_own)
     }
 
-    /// Up to `most` own decisions that are not published, each with its time, and the position
-    /// after them.
-    pub(super) fn unpublished(&self, most: usize) -> (Vec<(Decision, i64)>, DecisionPosition) {
+    /// Up to `most` own decisions that are not published, each with its age in seconds, and the
+    /// position after them. The age counts from the first publication, because a decision that has
+    /// waited for an outage to end is new to the other edges.
+    pub(super) fn unpublished(&self, most: usize) -> (Vec<(Decision, u32)>, DecisionPosition) {
         let mut decisions = Vec::new();
         let mut end = self.published;
         for record in self.records_from(self.published.0) {
             let left = record.own_decisions_from(self.published);
             let (taken, rest) = left.split_at(left.len().min(most - decisions.len()));
-            decisions.extend(taken.iter().map(|decision| (*decision, record.summary.time_ms)));
+            let age = record.first_published.get().map_or(0, |first| first.elapsed().as_secs());
+            decisions.extend(taken.iter().map(|decision| (*decision, age as u32)));
             end = (record.index, record.summary.decisions.len() - rest.len());
             if !rest.is_empty() {
                 break;
             }
         }
         (decisions, end)
+    }
+
+    /// Notes that the relay has the own decisions before this position.
+    pub(super) fn set_published(&mut self, end: DecisionPosition) {
+        let records = self.records_from(self.published.0);
+        for record in records.take_while(|record| record.own_decisions_from(end).is_empty()) {
+            record.first_published.get_or_init(Instant::now);
+        }
+        self.published = end;
     }
 
     /// Begins to publish all own decisions again, and to read all of the others.
