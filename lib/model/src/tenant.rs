@@ -135,7 +135,7 @@ impl fmt::Display for Tenant {
 
 impl fmt::Debug for Tenant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", &self.name)
+        write!(f, "{:?}", self.name)
     }
 }
 

@@ -89,7 +89,7 @@ pub fn lower_thread_priority(nice: i32) {
 
 /// Tells systemd that the process is ready, if systemd has started it.
 pub fn notify_ready() -> io::Result<()> {
-    sd_notify::notify(false, &[NotifyState::Ready])
+    sd_notify::notify(&[NotifyState::Ready])
 }
 
 /// A size in `/proc/self/status`.

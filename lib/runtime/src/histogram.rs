@@ -35,9 +35,7 @@ impl Histogram {
     pub fn observe(&self, value: f64) {
         let at = self.bounds.partition_point(|bound| *bound < value);
         self.buckets[at].fetch_add(1, Relaxed);
-        let add = |bits| Some((f64::from_bits(bits) + value).to_bits());
-        // This fails only if the closure returns `None`, which it never does.
-        let _ = self.sum.fetch_update(Relaxed, Relaxed, add);
+        self.sum.update(Relaxed, Relaxed, |bits| (f64::from_bits(bits) + value).to_bits());
     }
 
     pub fn observe_seconds(&self, time: Duration) {

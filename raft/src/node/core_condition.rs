@@ -23,7 +23,7 @@ impl RaftNode {
             let slowness = self.slowness.lock();
             return Some(CoreCondition {
                 clock_offset_ms,
-                latencies: Some(slowness.latencies()).filter(|_| !self.is_alone()),
+                latencies: (!self.is_alone()).then(|| slowness.latencies()),
                 slow_cause: slowness.cause(),
                 is_reverted: self.progress.is_reverted(),
             });

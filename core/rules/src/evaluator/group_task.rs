@@ -148,7 +148,7 @@ impl GroupTask {
             } else {
                 Duration::from_millis(until_due_ms as u64).min(MAX_SLEEP)
             };
-            let mut arrivals = Some(arrivals).filter(|_| is_due);
+            let mut arrivals = is_due.then_some(arrivals);
             let has_arrived = async { arrivals.as_mut()?.changed().await.ok() };
             let woken = async {
                 tokio::select! {
@@ -244,7 +244,7 @@ impl GroupTask {
         let is_current = is_too_slow
             || self.context.now_ms() - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
             || (has_caught_up && self.follows_current_inputs());
-        self.publish(is_current, |_| Some(first_ms).filter(|_| !has_failed));
+        self.publish(is_current, |_| (!has_failed).then_some(first_ms));
         self.notify();
         Ok(())
     }

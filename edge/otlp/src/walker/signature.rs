@@ -57,7 +57,7 @@ impl Signature {
 
     #[inline(never)]
     fn begin_long(&mut self, number: u64) {
-        self.bytes.truncate(0);
+        self.bytes.clear();
         self.bytes.extend(number.to_le_bytes());
         self.bytes.resize(self.len + FIRST_BYTES, 0);
     }

@@ -97,7 +97,7 @@ async fn pages_and_requests_do_not_starve_each_other() {
         .map(|client| {
             let handle = world.edge.clone();
             tokio::spawn(async move {
-                for number in 0u64.. {
+                for number in 0..u64::MAX {
                     let request = request(&format!("op {client}"), client << 32 | number);
                     handle.ingest(request).await.expect("is acked");
                 }

@@ -91,8 +91,8 @@ fn begins_record(log: &[u8], at: usize) -> bool {
 fn has_gap(log: &[u8], record: usize) -> bool {
     let zeros = log[record..].iter().rev().take_while(|byte| **byte == 0).count();
     let first = record.next_multiple_of(SECTOR_BYTES).min(log.len());
-    let mut sectors = log[first..].chunks_exact(SECTOR_BYTES);
-    zeros >= ZEROS || sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
+    let (sectors, _) = log[first..].as_chunks::<SECTOR_BYTES>();
+    zeros >= ZEROS || sectors.iter().any(|sector| sector.iter().all(|byte| *byte == 0))
 }
 
 /// The end of the fragment at `at`, if its checksum is valid.

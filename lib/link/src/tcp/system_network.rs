@@ -158,7 +158,7 @@ mod tests {
     async fn connect_through(response: &'static [u8]) -> (Result<u8, String>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://site:p%40ss@{}", listener.local_addr().unwrap());
-        let network = SystemNetwork(Matcher::builder().https(url).build());
+        let network = SystemNetwork(Matcher::builder().https(url).build_strict().unwrap());
         let client = async {
             let connected = network.connect("core.invalid:443").await;
             Ok(connected.map_err(|error| error.to_string())?.read_u8().await.unwrap())
@@ -198,7 +198,8 @@ mod tests {
 
     #[test]
     fn localhost_and_the_names_in_no_proxy_have_no_proxy() {
-        let network = SystemNetwork(Matcher::builder().https("proxy:3128").no(".internal").build());
+        let proxies = Matcher::builder().https("proxy:3128").no(".internal");
+        let network = SystemNetwork(proxies.build_strict().unwrap());
         let proxy_for = |address| network.proxy_for(address).map(|proxy| proxy.address());
         assert_eq!(proxy_for("127.0.0.1:7444").as_deref(), Some("proxy:3128"));
         assert_eq!([proxy_for("localhost:7444"), proxy_for("core.internal:443")], [None, None]);

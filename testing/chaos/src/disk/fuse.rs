@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
-    WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
+    INodeNo, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
+    SecurityContext, SetAttr, WriteFlags,
 };
 
 use super::names::Ino;
@@ -62,23 +62,14 @@ impl Filesystem for Fuse {
         &self,
         _: &Request,
         of: INodeNo,
-        _mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
-        _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<fuser::BsdFileFlags>,
+        changes: SetAttr,
+        _: Option<FileHandle>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let of = ino(of);
         // Modes and times are ignored.
-        let Some(size) = size else {
+        let Some(size) = changes.size else {
             return attributes(reply, self.power.look().volume.status(of).map_err(Errno::from));
         };
         let changed = self.change(
@@ -96,8 +87,10 @@ impl Filesystem for Fuse {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        _mode: u32,
-        _umask: u32,
+        _mode: Mode,
+        _umask: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let parent = ino(parent);
@@ -125,6 +118,7 @@ impl Filesystem for Fuse {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         if !flags.is_empty() {
@@ -155,9 +149,12 @@ impl Filesystem for Fuse {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        _mode: u32,
-        _umask: u32,
-        _flags: i32,
+        _mode: Mode,
+        _umask: Mode,
+        _: OpenFlags,
+        _kill_suid_gid: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let parent = ino(parent);
@@ -177,7 +174,7 @@ impl Filesystem for Fuse {
         }
     }
 
-    fn open(&self, _: &Request, of: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, of: INodeNo, _: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         match self.power.look().volume.open(ino(of)) {
             Ok(()) => reply.opened(FileHandle(of.0), FopenFlags::FOPEN_KEEP_CACHE),
             Err(error) => reply.error(error.into()),
@@ -316,14 +313,14 @@ impl Filesystem for Fuse {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
-        const KEEP_SIZE: i32 = 1;
+        const EXTEND: FallocateFlags = FallocateFlags::empty();
         let of = ino(of);
         match mode {
-            KEEP_SIZE => reply.ok(),
-            0 => empty(
+            FallocateFlags::FALLOC_FL_KEEP_SIZE => reply.ok(),
+            EXTEND => empty(
                 reply,
                 self.change(
                     |volume| volume.path(of),

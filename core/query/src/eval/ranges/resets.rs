@@ -29,7 +29,8 @@ impl Resets {
                 self.lost.push(pair[0]);
             }
         }
-        self.blocks.extend(self.lost.chunks_exact(BLOCK).map(|block| block.iter().sum::<f64>()));
+        let (blocks, _) = self.lost.as_chunks::<BLOCK>();
+        self.blocks.extend(blocks.iter().map(|block| block.iter().sum::<f64>()));
     }
 
     pub(crate) fn is_empty(&self) -> bool {

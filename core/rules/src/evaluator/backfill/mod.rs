@@ -214,7 +214,7 @@ impl BackfillTask<'_> {
         let Backfill { to_ms, ordered_ms, .. } = self.order;
         let group = &scheduled.group;
         let ordered_to_ms = group.timestamp_at(to_ms.min(ordered_ms - group.query_offset_ms));
-        let mut last_ms = Some(ordered_to_ms).filter(|_| !self.order.heals());
+        let mut last_ms = (!self.order.heals()).then_some(ordered_to_ms);
         while self.context.rules.catalogue().get(scheduled).is_some() {
             if let Some(position) = self.context.positions.lock().get(&scheduled.key) {
                 // Later evaluations read inputs that are healed.

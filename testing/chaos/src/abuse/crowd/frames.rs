@@ -155,7 +155,8 @@ impl Listening {
 }
 
 fn setting(payload: &[u8], wanted: u16) -> Option<u32> {
-    payload.chunks_exact(6).find_map(|setting| {
+    let (settings, _) = payload.as_chunks::<6>();
+    settings.iter().find_map(|setting| {
         let (name, value) = setting.split_at(2);
         let value = u32::from_be_bytes(value.try_into().ok()?);
         (name == wanted.to_be_bytes()).then_some(value)
