@@ -1,6 +1,6 @@
 # Builds the image from source. deploy/compose/README.md describes it and its build arguments.
 # It works without BuildKit, because Compose uses the legacy builder wherever the plugin buildx is missing.
-ARG RUST_IMAGE=rust:1.95.0-slim-trixie
+ARG RUST_IMAGE=rust:1.100.1-slim-trixie
 
 FROM ${RUST_IMAGE} AS build
 WORKDIR /source
@@ -9,7 +9,7 @@ WORKDIR /source
 ARG MAVEN_REPOSITORY=
 COPY .ci/env .ci/setup .ci/
 COPY testing/requirements.txt testing/
-COPY Cargo.toml Cargo.lock ./
+COPY .python-version Cargo.toml Cargo.lock ./
 RUN if [ -z "$MAVEN_REPOSITORY" ] && [ "$(uname -m)" = x86_64 ]; then .ci/setup packages maven; fi \
     && .ci/setup \
     && .ci/setup kafka

@@ -102,7 +102,7 @@ fmt: ## format the Rust and Python code
 	@.ci/setup python; $(WITH_ENV); cargo fmt --all; "$$TRIBUTARY_PYTHON" -m ruff format --no-cache
 
 web: ## build the web UI into node/web/dist, which is committed; needs Node.js
-	@command -v npm >/dev/null || .ci/setup packages nodejs npm
+	@.ci/setup toolchains node
 	@cd node/web; npm ci --ignore-scripts --no-audit --no-fund; npm run build
 
 docs: ## build the documentation site into ~/.cache/tributary/site, and check its links

@@ -15,6 +15,9 @@ jobs:
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make docs
         env:
           REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}

@@ -15,7 +15,7 @@ class Passes:
         self._lock = threading.Lock()
         try:
             self._passes = json.loads(path.read_text())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             self._passes = {}
 
     def passed_at(self, name, inputs):

@@ -58,7 +58,7 @@ def _is_same_float(recorded, found):
     """The last digits of a quantile or of a bucket's bound depend on the machine's mathematical library."""
     try:
         return "." in recorded and "." in found and math.isclose(float(recorded), float(found), rel_tol=1e-12)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

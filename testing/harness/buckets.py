@@ -101,7 +101,7 @@ class Azurite(Bucket):
 
     @staticmethod
     def install():
-        return tools.node_modules("azurite", ["azurite@3.35.0", "@azure/storage-blob@12.28.0"])
+        return tools.node_modules("azurite", ["azurite@3.38.0", "@azure/storage-blob@12.34.0"])
 
     def __enter__(self):
         modules = self.install()

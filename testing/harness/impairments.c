@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 // A deadline before 2001 is one of the monotonic clock, which starts with the machine.
-#define EARLIEST_WALL_SECONDS 1000000000
+static constexpr time_t EARLIEST_WALL_SECONDS = 1'000'000'000;
 
 struct impairments {
     int64_t clock_offset_seconds;
@@ -25,10 +25,10 @@ static const struct impairments none;
 static const volatile struct impairments *current = &none;
 static int (*libc_clock_gettime)(clockid_t, struct timespec *);
 
-__attribute__((constructor)) static void load(void) {
+[[gnu::constructor]] static void load() {
     libc_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
     int file = open(getenv("IMPAIRMENTS_FILE"), O_RDONLY);
-    void *mapped = mmap(NULL, sizeof none, PROT_READ, MAP_SHARED, file, 0);
+    void *mapped = mmap(nullptr, sizeof none, PROT_READ, MAP_SHARED, file, 0);
     if (mapped == MAP_FAILED) {
         abort();
     }
@@ -44,7 +44,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     return failed;
 }
 
-int gettimeofday(struct timeval *now, void *zone) {
+int gettimeofday(struct timeval *now, [[maybe_unused]] void *zone) {
     struct timespec precise;
     clock_gettime(CLOCK_REALTIME, &precise);
     TIMESPEC_TO_TIMEVAL(now, &precise);
@@ -69,7 +69,7 @@ int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, co
     return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &real);
 }
 
-static void delay_sync(void) {
+static void delay_sync() {
     int64_t delay_ms = current->sync_delay_ms;
     if (delay_ms > 0) {
         usleep(1000 * delay_ms);

@@ -16,8 +16,8 @@ def library():
     """The path of the library, which is compiled on first use."""
 
     def install(home):
-        tools.require(cc="gcc")
-        tools.run(["cc", "-O2", "-shared", "-fPIC", "-o", home / "impairments.so", SOURCE, "-ldl", "-lpthread"])
+        tools.require_toolchains("gcc")
+        tools.run(["gcc", "-std=c23", "-O2", "-shared", "-fPIC", "-o", home / "impairments.so", SOURCE])
 
     return tools.installed(f"impairments-{tools.digest(SOURCE.read_text())}", install) / "impairments.so"
 

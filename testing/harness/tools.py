@@ -55,6 +55,11 @@ def require(*programs, **packages):
             run([ROOT / ".ci/setup", "packages", *missing])
 
 
+def require_toolchains(*names):
+    """Fails, and says what to install, if one of these is missing or too old: `require_toolchains("java", "maven")`."""
+    run([ROOT / ".ci/setup", "toolchains", *names])
+
+
 def venv(name, packages):
     """The folder with the programs of a virtual environment that has these Python packages."""
     python = os.path.realpath(sys.executable)
@@ -70,8 +75,8 @@ def go_program(name, module, version, package=""):
     """Builds a Go program as a dependency of an empty module, because `go install` refuses `replace` directives."""
 
     def install(home):
-        require(go="golang-go")
-        write_file(home, "go.mod", f"module tools\n\ngo 1.21\n\nrequire {module} v{version}\n")
+        require_toolchains("go")
+        write_file(home, "go.mod", f"module tools\n\ngo 1.27\n\nrequire {module} v{version}\n")
         run(["go", "build", "-mod=mod", "-o", name, f"{module}/{package}".rstrip("/")], cwd=home)
 
     return installed(f"{name}-v{version}", install) / name
@@ -103,7 +108,7 @@ def node_modules(name, packages):
     """The folder with these npm packages."""
 
     def install(home):
-        require("npm", node="nodejs")
+        require_toolchains("node")
         run(["npm", "install", "--prefix", home, "--ignore-scripts", "--no-audit", "--no-fund", *packages])
 
     return installed(f"{name}-{digest(packages)}", install) / "node_modules"

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 @dataclass
 class Call:
-    operation: "Operation"
+    operation: Operation
     probability: float
     repeats: int
     attempts: int

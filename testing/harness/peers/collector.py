@@ -25,7 +25,7 @@ TAIL_SAMPLING = {
 
 def collector_binary():
     def install(home):
-        tools.require(go="golang-go")
+        tools.require_toolchains("go")
         environment = os.environ | {"GOBIN": str(home), "CGO_ENABLED": "0"}
         tools.run(["go", "install", f"go.opentelemetry.io/collector/cmd/builder@v{VERSION}"], env=environment)
         tools.run([home / "builder", "--config", RECIPE], cwd=home, env=environment)

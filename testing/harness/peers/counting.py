@@ -14,10 +14,10 @@ from testing.harness.waiting import DEADLINE_SECONDS
 SENT_PER_SECOND = 10
 JAVA_API = "1.40.0"
 JAVASCRIPT_PACKAGES = [
-    "@opentelemetry/api@1.9.0",
-    "@opentelemetry/resources@2.12.0",
-    "@opentelemetry/sdk-metrics@2.12.0",
-    "@opentelemetry/exporter-metrics-otlp-http@0.223.0",
+    "@opentelemetry/api@1.10.0",
+    "@opentelemetry/resources@3.2.0",
+    "@opentelemetry/sdk-metrics@3.2.0",
+    "@opentelemetry/exporter-metrics-otlp-http@0.303.0",
 ]
 PYTHON = """
 import sys, time

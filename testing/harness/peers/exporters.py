@@ -24,10 +24,10 @@ from testing.harness.waiting import DEADLINE_SECONDS, eventually
 
 HERE = Path(__file__).parent
 JAVASCRIPT = [
-    "@opentelemetry/api@1.9.0",
-    "@opentelemetry/resources@2.12.0",
-    "@opentelemetry/sdk-trace-node@2.12.0",
-    *(f"@opentelemetry/exporter-trace-otlp-{name}@0.223.1" for name in ("grpc", "http", "proto")),
+    "@opentelemetry/api@1.10.0",
+    "@opentelemetry/resources@3.2.0",
+    "@opentelemetry/sdk-trace@3.2.0",
+    *(f"@opentelemetry/exporter-trace-otlp-{name}@0.303.0" for name in ("grpc", "http", "proto")),
 ]
 
 

@@ -5,8 +5,8 @@ import os
 from testing.harness import processes, tools, write_file
 
 JAVA_AGENT = "2.34.0"
-PYTHON_PACKAGES = ["flask", "requests", "opentelemetry-exporter-otlp-proto-http==1.45.2"] + [
-    f"opentelemetry-{name}==0.66b2"
+PYTHON_PACKAGES = ["flask", "requests", "opentelemetry-exporter-otlp-proto-http==1.46.2"] + [
+    f"opentelemetry-{name}==0.67b2"
     for name in ("distro", "instrumentation-flask", "instrumentation-requests", "instrumentation-system-metrics")
 ]
 PYTHON = """
@@ -52,15 +52,15 @@ def python_command(source):
 
 
 def java_command(source, *options):
-    tools.require(javac="default-jdk-headless")
+    tools.require_toolchains("java")
     agent = maven_jar("io.opentelemetry.javaagent", "opentelemetry-javaagent", JAVA_AGENT)
     return ["java", f"-javaagent:{agent}", *options, source]
 
 
 def maven_jar(group, name, version):
     def install(home):
-        tools.require(mvn="maven")
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy"
+        tools.require_toolchains("maven")
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy"
         artifact = f"-Dartifact={group}:{name}:{version}"
         tools.run(["mvn", "-q", "-B", goal, artifact, f"-DoutputDirectory={home}"], cwd=home)
 

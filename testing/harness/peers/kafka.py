@@ -18,9 +18,9 @@ POM = f"""<project><modelVersion>4.0.0</modelVersion>
 
 def java():
     def install(home):
-        tools.require(mvn="maven")
+        tools.require_toolchains("java", "maven")
         write_file(home, "pom.xml", POM)
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
         tools.run(["mvn", "-q", "-B", goal, "-DoutputDirectory=libs"], cwd=home)
 
     return [

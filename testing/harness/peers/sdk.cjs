@@ -7,7 +7,7 @@
 'use strict';
 
 const { resourceFromAttributes } = require('@opentelemetry/resources');
-const { BatchSpanProcessor, NodeTracerProvider } = require('@opentelemetry/sdk-trace-node');
+const { BatchSpanProcessor, TracerProvider } = require('@opentelemetry/sdk-trace');
 const { SpanKind, SpanStatusCode } = require('@opentelemetry/api');
 const { once, EventEmitter } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');
@@ -84,8 +84,8 @@ function oneSpan(tracer, number, name, kind) {
 async function main() {
   const { OTLPTraceExporter } = require(EXPORTERS[protocol]);
   const watched = new Watched(new OTLPTraceExporter({ url: endpoint }));
-  const processor = new BatchSpanProcessor(watched);
-  const provider = new NodeTracerProvider({
+  const processor = new BatchSpanProcessor({ exporter: watched });
+  const provider = new TracerProvider({
     resource: resourceFromAttributes({ 'service.name': service }),
     spanProcessors: [processor],
   });

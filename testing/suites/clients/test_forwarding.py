@@ -36,8 +36,8 @@ provider.shutdown();
 
 
 def test_jaeger_has_the_traces_and_victoria_logs_the_logs_of_both_sdks(tmp_path):
-    packages = [f"@opentelemetry/{name}@0.223.1" for name in ("sdk-logs", "exporter-logs-otlp-http")]
-    modules = tools.node_modules("javascript-logs", ["@opentelemetry/api@1.9.0", *packages])
+    packages = "api@1.10.0", "sdk-logs@3.2.0", "exporter-logs-otlp-http@0.303.0"
+    modules = tools.node_modules("javascript-logs", [f"@opentelemetry/{package}" for package in packages])
     with backends.jaeger(tmp_path) as jaeger, backends.victoria_logs(tmp_path) as victoria:
         config = re.search(r"```yaml\n(.*?)```", (ROOT / "docs/guides/forwarding.md").read_text(), re.S)[1]
         config = config.replace("jaeger:4317", f"127.0.0.1:{jaeger.port(ports.OTLP_GRPC)}")

@@ -16,14 +16,14 @@ from testing.harness.server import Server, quick
 pytestmark = pytest.mark.needs("collector")
 
 PACKAGES = [
-    "openai==3.76.1",
+    "openai==3.77.0",
     "openinference-instrumentation==0.1.86",
     "openinference-instrumentation-openai==0.1.81",
     "openinference-semantic-conventions==0.1.48",
     "opentelemetry-instrumentation-genai-openai==1.3b0",
-    "opentelemetry-util-genai==1.3b0",
-    "opentelemetry-sdk==1.46.1",
-    "opentelemetry-exporter-otlp-proto-http==1.46.1",
+    "opentelemetry-util-genai==1.4b0",
+    "opentelemetry-sdk==1.46.2",
+    "opentelemetry-exporter-otlp-proto-http==1.46.2",
 ]
 MODEL_CALLS = "llm_traces_span_metrics_model_calls_total"
 COST = "llm_traces_span_metrics_model_cost_dollars_total"

@@ -19,7 +19,7 @@ from testing.harness.waiting import eventually
 
 def test_dashboards_compile_as_grafanas_types(tmp_path):
     """Each file becomes a TypeScript literal with the same line numbers. schema.ts lists the kinds of panels."""
-    modules = tools.node_modules("grafana-schema", ["@grafana/schema@12.2.0", "typescript@5.9.3"])
+    modules = tools.node_modules("grafana-schema", ["@grafana/schema@13.2.3", "typescript@7.1.2"])
     sources = [shutil.copy(Path(__file__).with_name("schema.ts"), tmp_path)]
     for file in grafana.FILES:
         literal = f"export const dashboard: import('./schema').Dashboard = {file.read_text()}"

@@ -23,7 +23,7 @@ STEADY_SECONDS = 10
 @pytest.fixture(scope="module")
 def ansible_playbook():
     tools.require(ssh="openssh-client")
-    return tools.venv("ansible", ["ansible-core==2.19.15"]) / "ansible-playbook"
+    return tools.venv("ansible", ["ansible-core==2.22.1"]) / "ansible-playbook"
 
 
 def new_machine(site, name, public_key):

@@ -18,7 +18,7 @@ IN_BUCKETS = r'\.(archive|settings)(\["first"])?$'
 
 @pytest.fixture(scope="module")
 def checkov():
-    return tools.venv("checkov", ["checkov==3.4.5"]) / "checkov"
+    return tools.venv("checkov", ["checkov==3.4.20"]) / "checkov"
 
 
 @pytest.fixture

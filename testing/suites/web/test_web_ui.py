@@ -13,7 +13,7 @@ SOURCES = ROOT / "node/web"
 
 @pytest.fixture(scope="module")
 def copy(directory):
-    tools.require("npm", node="nodejs")
+    tools.require_toolchains("node")
     copy = shutil.copytree(SOURCES, directory / "web", ignore=shutil.ignore_patterns("node_modules"))
     tools.run(["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"], cwd=copy)
     return copy

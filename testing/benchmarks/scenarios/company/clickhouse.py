@@ -14,7 +14,7 @@ from testing.benchmarks.scenarios.company.data_set import announce
 from testing.harness import ROOT, tools
 from testing.harness.traffic import DAY, HOUR
 
-PACKAGE = "chdb-core==26.9.0"
+PACKAGE = "chdb-core==26.12.0"
 END = 20_000 * DAY
 RATE_SECONDS = 300
 

@@ -18,7 +18,7 @@ def send_all(post, bodies):
     def is_acknowledged(body):
         try:
             reply = post(body)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         if reply.status >= 300 and reply.status not in RETRYABLE_STATUSES:
             raise RuntimeError(f"a request was refused: {reply}")

@@ -21,7 +21,7 @@ PARAMETER = re.compile(r"[^/]*\{[^/]*")
 
 def download(names, directory):
     """Returns the routes of each description, such as `GET /users/{name}`."""
-    tools.require("npm")
+    tools.require_toolchains("node")
     if not WORDS.exists():
         subprocess.run([".ci/setup", "packages", "wamerican"], check=True)
     archive = subprocess.check_output(["npm", "pack", "--silent", PACKAGE], cwd=directory, text=True).strip()
