@@ -4,7 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{
-    BATCH_TARGET_BYTES, DeltaSet, Labels, RequestSamples, RequestSamplesBuilder, Tenant,
+    BATCH_TARGET_BYTES, DeltaSet, Labels, RequestSamples, RequestSamplesBuilder, SeriesContent,
+    SeriesId, Tenant,
 };
 
 use crate::{GroupTable, WindowDeltas};
@@ -19,9 +20,10 @@ fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>
     let mut expected = DeltaSet::default();
     let points = Vec::from_iter(times.iter().map(|time| (*time, 1.0.into())));
     request.add(&mut vec![("a", &value)], &points);
-    for time in times {
-        expected.tenant(&tenant).sample(&tenant, Labels::from_pairs([("a", &value)]), *time, 1.0);
-    }
+    let labels = Labels::from_pairs([("a", &value)]);
+    let id = SeriesId::of(&tenant, &labels);
+    let series = SeriesContent { labels, points: points.into_iter().collect() };
+    expected.tenant(&tenant).samples.insert(id, series);
     let request = request.finish();
     let samples = Vec::from_iter(request.rows());
     let groups = GroupTable::new(1);
