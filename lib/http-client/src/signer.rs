@@ -1,10 +1,8 @@
 //! Signs requests for AWS with Signature Version 4.
 
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use http::HeaderValue;
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
@@ -51,13 +49,10 @@ impl Signer {
         request: &mut reqwest::Request,
         body: &[Bytes],
     ) -> Result<(), String> {
-        // object_store panics if it cannot put the content of a token file into a header.
-        let credential = AssertUnwindSafe(self.credentials.get_credential()).catch_unwind();
-        let credential = timeout(CREDENTIALS_TIMEOUT, credential)
+        let credential = timeout(CREDENTIALS_TIMEOUT, self.credentials.get_credential())
             .await
             .map_err(|_| "the server for credentials does not answer".to_owned())?
-            .map_err(|_| INVALID_TOKEN.to_owned())?
-            .map_err(without_s3)?;
+            .map_err(why_no_credentials)?;
         // The authorizer would panic.
         let mut in_headers = credential.token.iter().chain([&credential.key_id]);
         if in_headers.any(|text| HeaderValue::from_str(text).is_err()) {
@@ -78,6 +73,13 @@ impl Signer {
         *request.headers_mut() = std::mem::take(signed.headers_mut());
         Ok(())
     }
+}
+
+/// object_store's error for a token that does not fit into a header names no file, and its type is
+/// private.
+fn why_no_credentials(error: object_store::Error) -> String {
+    let text = without_s3(error);
+    if text.ends_with("Invalid Header Value") { INVALID_TOKEN.into() } else { text }
 }
 
 fn without_s3(error: object_store::Error) -> String {
