@@ -1,9 +1,9 @@
 // The type of a dashboard's JSON, composed of the types in @grafana/schema. `panels` checks each dashboard against it.
 import type * as grafana from '@grafana/schema';
-import type * as heatmap from 'panels/heatmap/panelcfg/x/HeatmapPanelCfg_types.gen';
-import type * as stat from 'panels/stat/panelcfg/x/StatPanelCfg_types.gen';
-import type * as table from 'panels/table/panelcfg/x/TablePanelCfg_types.gen';
-import type * as timeseries from 'panels/timeseries/panelcfg/x/TimeSeriesPanelCfg_types.gen';
+import type * as heatmap from 'panels/heatmap/panelcfg/x/types.gen';
+import type * as stat from 'panels/stat/panelcfg/x/types.gen';
+import type * as table from 'panels/table/panelcfg/x/types.gen';
+import type * as timeseries from 'panels/timeseries/panelcfg/x/types.gen';
 
 export type Dashboard = Json<
   Omit<grafana.Dashboard, 'panels' | 'annotations'> & { panels: AnyPanel[]; annotations?: { list: PrometheusAnnotation[] } }
