@@ -26,6 +26,7 @@ KNOWN_TASKS = {
 }
 # The tasks that a node may survive. Every other one, the sequencer above all, has to stop it.
 RESTARTED = {
+    "a TCP connection of the link",
     "a connection of the link",
     "a request on the link",
     "a task of openraft",
@@ -34,10 +35,15 @@ RESTARTED = {
     "the cleanup of removed targets",
     "the cleanup of removed tenants",
     "the evaluation of a rule group",
+    "the healing of outages",
     "the learning of templates",
+    "the orders to heal outages",
     "the proposer of a shard",
+    "the reading of watermarks",
     "the search for incidents",
     "the update of SLO thresholds",
+    "the watch over lagging rule groups",
+    "the watch over late edges",
 }
 
 
@@ -48,12 +54,16 @@ class Trial:
         self.cluster, self.sink, self.sent = cluster, sink, 0
         self.nodes = {"core": cluster.cores[0], "edge": cluster.edges[0]}
 
+    def send_span(self):
+        """Returns the span's name, which is new."""
+        name = f"operation-{self.sent}"
+        otlp.send(self.nodes["edge"], otlp.spans(1, "shop", name))
+        self.sent += 1
+        return name
+
     def assert_works(self):
         """New spans are counted exactly once, forwarded, and seen by a rule."""
-        names = [f"operation-{self.sent + number}" for number in range(16)]
-        for name in names:
-            otlp.send(self.nodes["edge"], otlp.spans(1, "shop", name))
-        self.sent += len(names)
+        names = [self.send_span() for _ in range(16)]
         self.nodes["core"].await_total(f'sum({CALLS}{{service_name="shop"}})', self.sent)
         self.nodes["core"].await_total("shop:calls", self.sent)
         eventually(lambda: set(names) <= {span.name for span in self.sink.spans()})
@@ -79,9 +89,13 @@ def trial(directory):
             yield Trial(cluster, sink)
 
 
-@pytest.mark.parametrize("role", ["core", "edge"])
-def test_a_node_restarts_the_task_and_reports_it_or_exits(trial, role):
-    node = trial.nodes[role]
+# Only TCP has a task on the edge. With the default transport, it would start whenever QUIC happens to be slow.
+@pytest.mark.parametrize(("role", "transport"), [("core", "quic"), ("edge", "tcp")])
+def test_a_node_restarts_the_task_and_reports_it_or_exits(trial, role, transport):
+    node, edge = trial.nodes[role], trial.nodes["edge"]
+    edge.kill()
+    edge.config["link"] = {"transport": transport}
+    edge.start()
     trial.assert_works()
     tasks = started_tasks(node)
     assert KNOWN_TASKS[role] <= tasks
@@ -89,6 +103,7 @@ def test_a_node_restarts_the_task_and_reports_it_or_exits(trial, role):
         node.kill()
         node.log.write_text("")
         node.environment["TRIBUTARY_INJECTED_PANIC"] = task
+        print(f"{role}: {task}", end=": ")
         inject(trial, node, task)
         if task in RESTARTED:
             trial.assert_works()
@@ -99,7 +114,7 @@ def test_a_node_restarts_the_task_and_reports_it_or_exits(trial, role):
             assert node.wait() == 1, task
             [verdict] = re.findall(".*tributary failed.*", node.log.read_text())
             assert f"{task} panicked: {INJECTED}" in verdict
-        print(f"{role}: {task}: {'restarted' if task in RESTARTED else 'the node exited'}")
+        print("restarted" if task in RESTARTED else "the node exited")
     node.kill()
     del node.environment["TRIBUTARY_INJECTED_PANIC"]
     node.start()
@@ -115,8 +130,8 @@ def inject(trial, node, task):
     node.spawn()
     eventually(lambda: node.is_ready or has_panicked())
     if node.role == "edge" and not has_panicked() and task not in started_tasks(node):
-        # The tasks of forwarding and sampling start with a tenant's first span.
-        trial.assert_works()
+        # The tasks of forwarding, of sampling and of a flush start with a tenant's first span.
+        trial.send_span()
     eventually(lambda: task in started_tasks(node))
     if not has_panicked():
         node.process.send_signal(signal.SIGUSR1)
