@@ -16,14 +16,12 @@ from testing.harness.waiting import eventually
 pytestmark = pytest.mark.needs("collector", "jaeger", "victoria-logs")
 
 PYTHON = """
-import logging
-from opentelemetry.exporter.otlp.proto.grpc._log_exporter import OTLPLogExporter
-from opentelemetry.sdk._logs import LoggerProvider, LoggingHandler, export
+from opentelemetry.exporter.otlp.proto.grpc.log_exporter import OTLPLogExporter
+from opentelemetry.sdk.logs import LoggerProvider, export
 provider = LoggerProvider()
 provider.add_log_record_processor(export.BatchLogRecordProcessor(OTLPLogExporter()))
-logging.getLogger().addHandler(LoggingHandler(logger_provider=provider))
 for number in range(100):
-    logging.warning("python %d", number)
+    provider.get_logger("test").emit(body=f"python {number}")
 provider.shutdown()
 """
 JAVASCRIPT = """
