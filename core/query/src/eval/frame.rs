@@ -232,8 +232,7 @@ impl Frame {
     }
 
     /// Drops metric names. Returns an error if two rows with values then have equal labels, even if
-    /// their values are at different times. Prometheus is as strict for range functions and unary
-    /// minus.
+    /// their values are at different times. Prometheus is as strict for range functions.
     pub(crate) fn without_names_strict(mut self) -> Result<Frame, Error> {
         if self.drop_names() {
             let mut seen = HashSet::with_capacity(self.rows());

@@ -39,6 +39,6 @@ impl Operator for Negate {
     }
 
     fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {
-        Ok(Operand::Vector(self.frame.without_names_strict()?))
+        Ok(Operand::Vector(self.frame.without_names()?))
     }
 }

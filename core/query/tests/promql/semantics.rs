@@ -212,6 +212,7 @@ async fn rows_that_lose_what_tells_them_apart_are_an_error() {
     // Where they never meet, they are one.
     let taking_turns = source_of(&[("a", &[(0, 1.0), (10, STALE)]), ("b", &[(20, 5.0)])]);
     assert_eq!(rows(&taking_turns, query, (0, 20, 10)).await, ["{} 2 - 6"]);
+    assert_eq!(rows(&taking_turns, "-(a or b)", (0, 20, 10)).await, ["{} -1 - -5"]);
 }
 
 #[tokio::test]
