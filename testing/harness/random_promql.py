@@ -64,7 +64,11 @@ def query(draw, depth=3):
 
     def subquery():
         steps = draw.choice(["5m:1m", "10m:37s", "1h:10m", "3m:"])
-        return f"{draw.choice(OVER_TIME)}(({operand()})[{steps}] {draw.choice(MODIFIERS)})"
+        function, inner, modifier = draw.choice(OVER_TIME), operand(), draw.choice(MODIFIERS)
+        # Inside another subquery, Prometheus 3.12 reads `(x @ start())[3m:] @ start()` at the wrong time.
+        if "@" in inner and "@" in modifier:
+            modifier = ""
+        return f"{function}(({inner})[{steps}] {modifier})"
 
     def quantile():
         rates = f"{draw.choice(['rate', 'increase'])}({_range(draw, 'wait_bucket')})"
