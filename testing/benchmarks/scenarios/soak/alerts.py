@@ -41,10 +41,12 @@ def check_alerts(run):
                 continue
             row = name, name_of_node(alert), time_of_day(times[0]), time_of_day(times[-1])
             run.report.tables["alert", "node", "first notification", "last one"].append(row)
-            causes = [cause_of(run, alert, at) for at in times]
-            raised |= {(fault.start, name) for fault in causes if fault}
+            # A past alert is sent when the data of a late edge arrives. Its label has the time at which it was due.
+            due = [seconds_of(alert["past"])] if "past" in alert else times
+            causes = [cause_of(run, alert, at) for at in due]
+            raised |= {(fault.start, name) for fault in causes if fault and "past" not in alert}
             if None in causes:
-                unexplained.append(f"{alert} at {time_of_day(times[causes.index(None)])}")
+                unexplained.append(f"{alert} at {time_of_day(due[causes.index(None)])}")
         assert not unexplained, "; ".join(unexplained)
     for fault in run.faults:
         if fault.kind.alerts and fault.seconds >= FULL_SECONDS:
