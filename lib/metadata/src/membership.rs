@@ -186,6 +186,19 @@ impl Membership {
         BTreeSet::from_iter(builds).len() > 1
     }
 
+    /// The highest format level that any core can read.
+    pub(crate) fn newest_level(&self) -> u32 {
+        self.cores.values().map(newest_level).max().unwrap_or_default()
+    }
+
+    /// The names of the cores that cannot read the newest format level, and so keep an upgrade from
+    /// finishing. A core that is leaving counts until it has left.
+    pub fn outdated_cores(&self) -> Vec<String> {
+        let level = self.newest_level();
+        let outdated = self.cores.values().filter(|core| newest_level(core) < level);
+        outdated.map(|core| core.name.clone()).collect()
+    }
+
     /// Checks whether enough cores would remain without a dead one. The error says why it may not
     /// be replaced.
     pub(crate) fn may_replace(

@@ -16,7 +16,7 @@ use crate::backup::BackupChange;
 use crate::ca_rotation::CaChange;
 use crate::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 use crate::losses::DataLoss;
-use crate::membership::{Departure, Rebuild, ReplaceRejection, SkippedEntry, newest_level};
+use crate::membership::{Departure, Rebuild, ReplaceRejection, SkippedEntry};
 use crate::raft_group_id::RaftGroupId;
 use crate::registrations::{Applicant, JoinRejection, Token};
 use crate::rejection::Rejection;
@@ -490,11 +490,8 @@ impl ClusterMetadata {
     }
 
     fn finish_upgrade(&mut self) -> Result<(), Rejection> {
-        let cores =
-            self.membership.cores.values().map(|core| (core.name.clone(), newest_level(core)));
-        let level = cores.clone().map(|(_, newest)| newest).max().unwrap_or_default();
-        let outdated: Vec<_> =
-            cores.filter(|(_, newest)| *newest < level).map(|(name, _)| name).collect();
+        let level = self.membership.newest_level();
+        let outdated = self.membership.outdated_cores();
         if !outdated.is_empty() {
             return Err(Rejection::NotUpgraded { level, cores: outdated });
         }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_admin_proto::{CoreStatus, DiskStatus, LossStatus, ShardStatus, StatusResponse};
-use tributary_metadata::{Settings, id_text};
+use tributary_metadata::{Membership, Settings, id_text};
 use tributary_model::Duration;
 use tributary_raft::Cluster;
 
@@ -105,11 +105,7 @@ fn about_members(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
             "every shard has only two replicas, and stops when one fails: add a third core".into(),
         );
     }
-    if membership.has_mixed_builds() {
-        warnings.push("an upgrade is under way: once all cores run the new build, run 'tributary ctl upgrade finish'".into());
-    } else if membership.is_upgrading() {
-        warnings.push("all cores run the new build: run 'tributary ctl upgrade finish', after which you can no longer roll back".into());
-    }
+    warnings.extend(about_upgrade(&membership));
     warnings.extend(about_failed_releases(cluster));
     for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
         if status.cores.iter().any(|core| core.node == id_text(id) && !core.is_up) {
@@ -117,6 +113,24 @@ fn about_members(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
         }
     }
     warnings
+}
+
+fn about_upgrade(membership: &Membership) -> Option<String> {
+    if !membership.is_upgrading() {
+        return None;
+    }
+    let finish = "run 'tributary ctl upgrade finish'";
+    let outdated = membership.outdated_cores();
+    Some(if membership.has_mixed_builds() {
+        format!("an upgrade is under way: once all cores run the new build, {finish}")
+    } else if outdated.is_empty() {
+        format!("all cores run the new build: {finish}, after which you can no longer roll back")
+    } else {
+        format!(
+            "an upgrade is under way: once the old cores have left the cluster ({}), {finish}",
+            outdated.join(", ")
+        )
+    })
 }
 
 fn about_failed_releases(cluster: &Cluster) -> Option<String> {
@@ -208,6 +222,8 @@ fn about_lost_quorum(cluster: &Cluster, status: &StatusResponse) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tributary_metadata::Departure;
+    use tributary_proto::link::{CoreMember, Levels};
     use tributary_runtime::DAY_MS;
 
     use super::*;
@@ -231,5 +247,29 @@ mod tests {
         assert_eq!(commands([10, 20], [10, 20]), [""; 0]);
         assert_eq!(commands([10, 20], [30, 40]), ["hours 40d", "raw 30d"]);
         assert_eq!(commands([30, 40], [10, 20]), ["raw 10d --force", "hours 20d --force"]);
+    }
+
+    #[test]
+    fn finishing_an_upgrade_is_recommended_only_once_the_old_cores_have_left() {
+        let core = |name: &str, newest| CoreMember {
+            name: name.into(),
+            levels: Some(Levels { oldest: 1, newest }),
+            ..CoreMember::default()
+        };
+        let mut membership = Membership::first(1, core("old", 1), 16, Settings::default());
+        assert_eq!(about_upgrade(&membership), None);
+
+        membership.cores.insert(2, core("new", 2));
+        assert!(about_upgrade(&membership).unwrap().contains("once all cores run the new build"));
+
+        membership.departures.insert(1, Departure::Draining);
+        assert!(about_upgrade(&membership).unwrap().contains("have left the cluster (old)"));
+
+        membership.cores.remove(&1);
+        membership.departures.remove(&1);
+        assert!(about_upgrade(&membership).unwrap().starts_with("all cores run the new build"));
+
+        membership.level = 2;
+        assert_eq!(about_upgrade(&membership), None);
     }
 }
