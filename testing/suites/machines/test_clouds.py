@@ -358,6 +358,7 @@ def test_on_google_cloud_a_revoked_operator_key_and_an_edges_disk_are_replaced(s
 
 
 @pytest.mark.long(minutes=12)
+@pytest.mark.timeout(2700, func_only=True)
 def test_counts_are_exact_while_machines_are_upgraded_and_replaced(site, archives, haproxy):
     deployment = Deployment(site, archives, exempt=[GATEWAY])
     example = deployment.example("aws", deletion_protection=False)
