@@ -204,6 +204,7 @@ def unused_settings(core, folder):
             section["unknown"] = [[]]
             error = _read(core, write_file(core.directory, name, content), fails=True).stderr
             del section["unknown"]
+            error = error.replace("`", "")
             listed = re.search(r"(?:such field; .* has|fields here are|expected one of) (\w+(?:, \w+)*)", error)
             assert listed or section is not content, f"the known fields are not listed as expected: {error}"
             known = frozenset(listed[1].split(", ") if listed else ())
