@@ -57,6 +57,14 @@ fn a_whole_file_is_read() {
 }
 
 #[test]
+fn numbers_and_booleans_may_be_in_quotes() {
+    let quoted = "store: { shards: '8' }\nlisten: { tls: { insecure: \"true\" } }";
+    let plain =
+        parse("store: { shards: 8 }\nlisten: { tls: { insecure: true } }").expect("is valid");
+    assert_eq!(parse(quoted), Ok(plain));
+}
+
+#[test]
 fn printed_configuration_can_be_parsed_again() {
     for config in [Config::default(), parse(WHOLE).expect("is valid")] {
         let yaml = config.to_yaml();

@@ -16,7 +16,9 @@ pub struct ParseError {
 pub(crate) fn read<T: DeserializeOwned>(text: &str) -> Result<T, ParseError> {
     // `serde_path_to_error` knows the path of an error, and the error itself has the line.
     let mut path = None;
-    let read = serde_saphyr::with_deserializer_from_str(text, |reader| {
+    // Templates often put numbers and booleans in quotes.
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    let read = serde_saphyr::with_deserializer_from_str_with_options(text, options, |reader| {
         serde_path_to_error::deserialize(reader).map_err(|error| {
             path = Some(error.path().to_string());
             error.into_inner()

@@ -95,7 +95,9 @@ pub struct YamlError(String);
 
 pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
     let mut path = String::new();
-    let read = serde_saphyr::with_deserializer_from_str(text, |reader| {
+    // Files of SLOs are stored as text, and 0.1.0 has accepted numbers and booleans in quotes.
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    let read = serde_saphyr::with_deserializer_from_str_with_options(text, options, |reader| {
         serde_path_to_error::deserialize(reader).map_err(|error| {
             path =
                 error.path().to_string().replace(".value", "").trim_matches(['.', '?']).to_owned();

@@ -214,6 +214,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn booleans_may_be_in_quotes() {
+        let objectives = Objectives::parse("notify: 'true'").expect("valid");
+        assert!(objectives.of("cart")[0].notify);
+    }
+
+    #[test]
     fn services_inherit_what_they_do_not_set() {
         let text = "{ notify: true, availability: 99.5%, services: { cart: { within: 300ms }, mail: { latency: off } } }";
         let objectives = Objectives::parse(text).expect("valid");
