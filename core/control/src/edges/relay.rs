@@ -80,6 +80,9 @@ struct Publication {
     decisions: Bytes,
     /// The age of each decision when it arrived.
     ages_seconds: Box<[u32]>,
+    /// Its sender, if that was still reading older publications and so will reach this one. The
+    /// sender would take its own decisions for new ones, and store them for another wait.
+    hidden_from: Option<Box<str>>,
 }
 
 #[async_trait]
@@ -149,8 +152,9 @@ impl Relay {
         let now = Instant::now();
         let others = held.rates.iter().filter(|(sender, _)| **sender != request.sender);
         let spans_per_second = others.map(|(_, (rate, _))| rate).sum();
-        held.rates.insert(request.sender, (request.spans_per_second.max(0.0), now));
-        let mut response = held.read(if request.relay == self.id { request.position } else { 0 });
+        held.rates.insert(request.sender.clone(), (request.spans_per_second.max(0.0), now));
+        let position = if request.relay == self.id { request.position } else { 0 };
+        let mut response = held.read(position, &request.sender);
         if !request.decisions.is_empty() {
             let count = request.decisions.len() / ShareDecisions::BYTES_PER_DECISION;
             let publication = Publication {
@@ -166,6 +170,7 @@ impl Relay {
                     .chain(repeat(0))
                     .take(count)
                     .collect(),
+                hidden_from: response.has_more.then(|| request.sender.as_str().into()),
             };
             held.bytes += publication.memory_bytes();
             held.publications.push_back(publication);
@@ -205,11 +210,12 @@ impl Relay {
 impl TenantDecisions {
     /// Returns the decisions from a position on. If not all fit into the response, it has the
     /// position of the others.
-    fn read(&self, position: u64) -> SharedDecisions {
+    fn read(&self, position: u64, reader: &str) -> SharedDecisions {
         let first = self.publications.partition_point(|older| older.position < position);
         let mut response = SharedDecisions::default();
         let mut bytes = 0;
-        for publication in self.publications.range(first..) {
+        let unread = self.publications.range(first..);
+        for publication in unread.filter(|unread| unread.hidden_from.as_deref() != Some(reader)) {
             if bytes >= RESPONSE_BYTES {
                 return SharedDecisions {
                     has_more: true,
@@ -236,7 +242,8 @@ impl TenantDecisions {
 
 impl Publication {
     fn memory_bytes(&self) -> usize {
-        OVERHEAD_BYTES + self.decisions.len() + size_of_val(&*self.ages_seconds)
+        let sender_bytes = self.hidden_from.as_deref().map_or(0, str::len);
+        OVERHEAD_BYTES + self.decisions.len() + size_of_val(&*self.ages_seconds) + sender_bytes
     }
 }
 
@@ -284,6 +291,19 @@ mod tests {
             [first, second, anew].map(|answer| answer.decisions.concat()),
             [&b"1"[..], b"4", b"134"]
         );
+    }
+
+    #[test]
+    fn an_edge_that_catches_up_does_not_get_its_own_decisions_back() {
+        let mut relay = Relay::new(1);
+        let none = SharedDecisions::default();
+        let north = share(&mut relay, "shop", "north", &vec![0; RESPONSE_BYTES], &none);
+        let north = share(&mut relay, "shop", "north", b"1", &north);
+
+        let first = share(&mut relay, "shop", "south", b"2", &none);
+        assert!(first.has_more);
+        assert_eq!(share(&mut relay, "shop", "south", b"3", &first).decisions.concat(), b"1");
+        assert_eq!(share(&mut relay, "shop", "north", b"", &north).decisions.concat(), b"23");
     }
 
     #[test]
