@@ -97,7 +97,11 @@ test("rejected OTLP logs are named, and the verdict does not say Healthy", async
 test("the page Cluster says why a destination gets no data", async (context) => {
   const destinations = { jaeger: { endpoint: server.url, protocol: "http" } };
   const forwarding = await startServer({ destinations, edge: { window: "1s", grace: "0s" } });
-  context.after(() => forwarding.stop());
+  context.after(async () => {
+    // An open page would refresh itself from the stopped server, and its errors would fail the next test.
+    await page.goto("about:blank");
+    await forwarding.stop();
+  });
   await sendSpans(forwarding, "shop", "GET /cart", [Date.now()]);
   await page.goto(`${forwarding.url}cluster`);
   await page.getByRole("row", { name: /jaeger wrong address: check its endpoint/ }).waitFor();
