@@ -35,6 +35,11 @@ def add_arguments(parser):
         "--encoder", default="pdata", help="pdata (the Collector), go, java, python, javascript or rust"
     )
     parser.add_argument("--dimensions", nargs="+", default=[], help="attributes to count by, in place of the defaults")
+    parser.add_argument(
+        "--gogc",
+        default="400",
+        help="by how many percent the Collector's heap grows before Go collects its garbage; Go's own default is 100",
+    )
     parser.add_argument("--alone", action="store_true", help="leaves out the Collector")
 
 
@@ -45,9 +50,9 @@ def main(options, directory, _):
             sides = [running.enter_context(Server(directory / name, config=config))]
             sides[0].start()
             if not options.alone:
-                sides.append(
-                    running.enter_context(collector(directory, {}, dimensions=options.dimensions, batches=True))
-                )
+                tuning = {"GOGC": options.gogc}
+                peer = collector(directory, {}, dimensions=options.dimensions, batches=True, environment=tuning)
+                sides.append(running.enter_context(peer))
             if flags is None:
                 figures = idle(sides, options.seconds)
             else:

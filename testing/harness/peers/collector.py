@@ -46,6 +46,7 @@ def collector(
     actions=None,
     tail_sampling=None,
     exponential_to=None,
+    environment=None,
 ):
     """Runs a Collector that passes spans to these exporters, and yields a client with the attribute `process`.
 
@@ -54,7 +55,7 @@ def collector(
     `sampler` is the configuration of a `probabilistic_sampler` that all spans pass first, and `actions` are those of an
     `attributes` processor. `tail_sampling` is the configuration of that processor, which spans pass
     after they were counted. With `exponential_to`, the connector makes exponential histograms, and sends all metrics to
-    that OTLP endpoint.
+    that OTLP endpoint. `environment` has additional variables for its process.
     """
     client = Client(ports.free_offset())
 
@@ -99,7 +100,7 @@ def collector(
             pipelines["traces/counted"] = pipelines["traces"] | {"exporters": ["span_metrics"]}
         order = sorted(config["processors"], key=lambda name: name == "batch")
         pipelines["traces"] |= {"processors": order, "exporters": list(exporters)}
-    with running(directory, client, config):
+    with running(directory, client, config, environment):
         yield client
 
 
@@ -118,10 +119,10 @@ def metrics_collector(directory, endpoints, receivers=None, processors=None):
 
 
 @contextlib.contextmanager
-def running(directory, client, config):
+def running(directory, client, config, environment=None):
     home = Path(directory, f"collector-{client.offset}")
     command, log = [collector_binary(), "--config", write_file(home, "config.yaml", config)], home / "server.log"
-    with processes.background(command, log) as client.process:
+    with processes.background(command, log, env=os.environ | (environment or {})) as client.process:
         eventually(lambda: "Everything is ready" in log.read_text() or client.process.poll() is not None)
         assert client.process.poll() is None, f"the Collector has ended: {log.read_text()[-1000:]}"
         yield client
