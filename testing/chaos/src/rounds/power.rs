@@ -18,21 +18,21 @@ use crate::disk::{Power, Trap};
 /// log.
 const PLACES: [&str; 5] = ["journal/", "journal/", "log/", "shards/", ""];
 
+/// The steps of the outbox at which a start usually flushes the windows that it has recovered.
+/// Opening the log takes a write and a sync, and a write of cursors may come next.
+const RECOVERED_FLUSH: RangeInclusive<u64> = 3..=6;
+
 pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
-    if !run.server.is_running() && run.rng.gen_bool(0.3) {
-        // A machine that goes down again while it comes up. Its first write to the outbox has the
-        // windows that it has recovered. Later ones are mostly cursors, so only here can a cut be
+    if !run.server.is_running() {
+        // While a node runs, most writes to the outbox are cursors, so only a start lets a cut be
         // aimed at a flush.
-        let (places, steps, longest_ms) = if run.rng.gen_bool(0.5) {
-            (&["outbox/"][..], 1..=2, 10_000)
-        } else {
-            (&PLACES[..], 1..=600, run.rng.gen_range(0..=1500))
-        };
-        set_trap(run, places, steps)?;
-        run.server.spawn()?;
-        let power = power(run)?;
-        let _ = timeout(Duration::from_millis(longest_ms), power.sprung()).await;
-        cut(run).await?;
+        if run.rng.gen_bool(0.5) {
+            cut_during_start(run, &["outbox/"], RECOVERED_FLUSH, 10_000).await?;
+        }
+        if run.rng.gen_bool(0.15) {
+            let longest_ms = run.rng.gen_range(0..=1500);
+            cut_during_start(run, &PLACES, 1..=600, longest_ms).await?;
+        }
     }
     if !run.begin().await? {
         return Ok(());
@@ -50,6 +50,20 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     cut(run).await?;
     run.crew = Some(load.stop().await?);
     Ok(())
+}
+
+/// Starts the product, and cuts the power at one of the steps, or after `longest_ms`.
+async fn cut_during_start(
+    run: &mut Run,
+    places: &[&'static str],
+    steps: RangeInclusive<u64>,
+    longest_ms: u64,
+) -> anyhow::Result<()> {
+    set_trap(run, places, steps)?;
+    run.server.spawn()?;
+    let power = power(run)?;
+    let _ = timeout(Duration::from_millis(longest_ms), power.sprung()).await;
+    cut(run).await
 }
 
 fn set_trap(
