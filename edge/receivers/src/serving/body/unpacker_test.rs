@@ -165,7 +165,9 @@ async fn a_zstd_frame_shorter_than_declared_is_bad_data() {
         let parts: Vec<&[u8]> = empty.chunks(size).collect();
         let refused = unpacked(Coding::Zstd, &parts, &budget).await.unwrap_err();
         let RejectReason::BadData(message) = refused else { panic!("{refused:?}") };
-        assert!(message.contains("not as long as the frame header says"), "{message}");
+        // The bundled zstd 1.6 notices it first. The system's may be 1.5, which leaves it to us.
+        let causes = ["Data corruption detected", "not as long as the frame header says"];
+        assert!(causes.iter().any(|cause| message.contains(cause)), "{message}");
     }
 }
 
