@@ -13,7 +13,7 @@ use crate::error::{CredentialsError, Result};
 const FILE: &str = "IDENTITY";
 /// The certificate of the cluster's CA, for clients and for `tributary ctl`.
 pub const CA_FILE: &str = "ca.pem";
-/// The operator key for `tributary ctl` on the machine of a core.
+/// The file with the operator's API key, for `tributary ctl` on the machine of a core.
 pub const OPERATOR_KEY_FILE: &str = "operator.key";
 
 #[derive(Clone, Serialize, Deserialize)]

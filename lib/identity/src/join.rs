@@ -23,8 +23,9 @@ pub struct JoinOptions {
     pub token: JoinToken,
     /// The node's name, if it is free and the token has none.
     pub wanted_name: String,
-    /// The region and the hosts of an edge whose token is for any region.
+    /// The region of an edge whose token is for any region.
     pub region: String,
+    /// The host names of an edge whose token is for any region.
     pub hosts: Vec<String>,
 }
 
@@ -33,8 +34,9 @@ pub async fn is_registered(files: &dyn Files) -> Result<bool> {
     Ok(IdentityRecord::load(files).await?.is_some_and(|record| record.credentials.is_some()))
 }
 
-/// Creates the CA of a new cluster, unless it is restored with its old `ca`. Its first core keeps
-/// `hosts` for later starts, as other nodes keep those of their tokens.
+/// Saves the identity of a new cluster's first core. It creates the CA, unless the cluster is
+/// restored with its old `ca`. The core keeps `hosts` for later starts, as other nodes keep the
+/// hosts of their tokens.
 pub async fn bootstrap(
     files: &dyn Files,
     name: String,
@@ -43,9 +45,13 @@ pub async fn bootstrap(
     ca: Option<CertificateAuthority>,
     now_ms: i64,
 ) -> Result<()> {
-    hosts.iter().try_for_each(|host| check_host(host))?;
-    let CertificateAuthority { certificate, key, cross_certificate } =
-        ca.map_or_else(|| CertificateAuthority::create(now_ms), Ok)?;
+    for host in &hosts {
+        check_host(host)?;
+    }
+    let CertificateAuthority { certificate, key, cross_certificate } = match ca {
+        Some(ca) => ca,
+        None => CertificateAuthority::create(now_ms)?,
+    };
     let credentials = Some(NodeCredentials {
         name: PeerName::Core(name).to_string(),
         location: zone,

@@ -52,6 +52,14 @@ pub struct NodeIdentity {
     files: tokio::sync::Mutex<Arc<dyn Files>>,
 }
 
+/// How much of a certificate's validity period is left.
+pub(crate) struct CertificateAge {
+    /// The seconds until the certificate expires.
+    pub(crate) remaining_s: i64,
+    /// The seconds from the certificate's issue to its expiry.
+    pub(crate) lifetime_s: i64,
+}
+
 impl NodeIdentity {
     /// Reads the identity of a node that has bootstrapped or joined a cluster.
     pub async fn open(
@@ -71,7 +79,7 @@ impl NodeIdentity {
             credentials.hosts.splice(..0, hosts);
             credentials.hosts.extend(ip.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()));
             credentials = issue_credentials(
-                &ca_of(&credentials),
+                &ca_from_credentials(&credentials),
                 credentials,
                 &key.public(),
                 FIRST_LIFETIME,
@@ -98,16 +106,16 @@ impl NodeIdentity {
         self.record.lock().credentials.clone().expect("the node has joined")
     }
 
-    /// The CA with its private key. Only a core has that.
+    /// The CA with its private key, which only a core has.
     pub fn issuer(&self) -> CertificateAuthority {
-        ca_of(&self.credentials())
+        ca_from_credentials(&self.credentials())
     }
 
     pub fn trusted_cas(&self) -> TrustedCas {
         TrustedCas::from_pem(&self.credentials().ca).expect("the node uses these certificates")
     }
 
-    /// Whether one of these CAs is or was that of this core.
+    /// Whether one of `cas` is this core's current CA or one of its earlier CAs.
     pub fn knows(&self, cas: TrustedCas) -> bool {
         self.trusted_cas().overlaps(cas)
             || self.record.lock().earlier_cas.contains(&cas.current.to_string())
@@ -123,12 +131,12 @@ impl NodeIdentity {
 
     /// The CA with this hash, if this core has its private key.
     pub fn find_ca(&self, hash: Fingerprint) -> Option<CertificateAuthority> {
-        let mut all = self.record.lock().proposed_cas.clone();
-        all.insert(0, self.issuer());
-        all.into_iter().find(|ca| fingerprint_of(&ca.certificate) == Some(hash))
+        let mut candidates = self.record.lock().proposed_cas.clone();
+        candidates.insert(0, self.issuer());
+        candidates.into_iter().find(|ca| fingerprint_of(&ca.certificate) == Some(hash))
     }
 
-    /// Has this core issue all certificates with a CA from now on, and saves that.
+    /// Makes `ca` the CA with which this core issues all certificates from now on, and saves it.
     pub async fn adopt_ca(&self, ca: CertificateAuthority) -> Result<()> {
         let trusted = TrustedCas::from_pem(&ca.certificate).ok_or(CredentialsError::Damaged)?;
         let earlier = self.trusted_cas();
@@ -136,7 +144,8 @@ impl NodeIdentity {
             let mut record = self.record.lock();
             record.earlier_cas.extend(earlier.previous.iter().map(ToString::to_string));
             record.proposed_cas.retain(|proposed| {
-                let signer = TrustedCas::from_pem(&proposed.certificate).and_then(|of| of.previous);
+                let signer =
+                    TrustedCas::from_pem(&proposed.certificate).and_then(|cas| cas.previous);
                 signer.is_some_and(|signer| trusted.contains(signer))
             });
             let credentials = record.credentials.as_mut().expect("the node has joined");
@@ -165,7 +174,7 @@ impl NodeIdentity {
         Ok(self.server.set_of_cluster(&format!("{server_certificate}{ca}"), &self.key.pem())?)
     }
 
-    /// Changes the credentials for this run, and then saves them for later ones.
+    /// Changes the credentials in memory, and then saves them for later starts.
     pub(crate) async fn update(&self, change: impl FnOnce(&mut NodeCredentials)) -> Result<()> {
         change(self.record.lock().credentials.as_mut().expect("the node has joined"));
         self.save().await
@@ -178,20 +187,21 @@ impl NodeIdentity {
         save_ca(&**files, &self.credentials().ca).await
     }
 
-    /// The seconds that the certificate for the link has left, and those that it had when it was
-    /// issued.
-    pub(crate) fn remaining_and_lifetime_s(&self) -> (i64, i64) {
+    pub(crate) fn link_certificate_age(&self) -> CertificateAge {
         let validity = self.link.validity();
-        (validity.expires_s - self.clock.now_ms() / 1000, validity.expires_s - validity.issued_s)
+        CertificateAge {
+            remaining_s: validity.expires_s - self.clock.now_ms() / 1000,
+            lifetime_s: validity.expires_s - validity.issued_s,
+        }
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        vec![CERTIFICATE_REMAINING.of(&[], self.remaining_and_lifetime_s().0 as f64)]
+        vec![CERTIFICATE_REMAINING.of(&[], self.link_certificate_age().remaining_s as f64)]
     }
 
     /// Whether less than a quarter of the certificate's lifetime is left.
     pub fn is_renewal_overdue(&self) -> bool {
-        let (remaining_s, lifetime_s) = self.remaining_and_lifetime_s();
+        let CertificateAge { remaining_s, lifetime_s } = self.link_certificate_age();
         4 * remaining_s <= lifetime_s
     }
 }
@@ -203,7 +213,7 @@ async fn save_ca(files: &dyn Files, ca: &str) -> Result<()> {
     Ok(())
 }
 
-fn ca_of(credentials: &NodeCredentials) -> CertificateAuthority {
+fn ca_from_credentials(credentials: &NodeCredentials) -> CertificateAuthority {
     let NodeCredentials { ca, ca_key, cross_certificate, .. } = credentials.clone();
     CertificateAuthority { certificate: ca, key: ca_key, cross_certificate }
 }

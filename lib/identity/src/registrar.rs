@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_link::pki::TrustedCas;
 
-/// Asks one core after the other, until one responds. It trusts those with a certificate of a CA in
-/// `ca`.
+/// The client of the registration service on the cores' admin ports. Each call tries one core after
+/// the other until one responds, and trusts those with a certificate of a CA in `ca`.
 #[async_trait]
 pub trait Registrar: Send + Sync {
     async fn join(

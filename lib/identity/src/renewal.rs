@@ -12,11 +12,13 @@ use tributary_link::quinn::Endpoint;
 use tributary_proto::node::CoreAddress;
 
 use crate::error::{CredentialsError, Result};
-use crate::node_identity::{NodeIdentity, issue_credentials};
+use crate::node_identity::{CertificateAge, NodeIdentity, issue_credentials};
 use crate::registrar::{CallError, Registrar};
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// An edge whose link is down asks the admin ports this often, since all cores may have moved.
+/// The interval at which a node checks whether its certificates need renewal.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+/// The interval at which an edge whose link is down asks the admin ports, since all cores may have
+/// moved.
 const ASK_EVERY: Duration = Duration::from_secs(30);
 const LOG_EVERY: Duration = Duration::from_secs(300);
 
@@ -30,7 +32,7 @@ pub async fn renew_as_core(
     let mut has_new_ca = false;
     loop {
         let wanted = lifetime();
-        let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
+        let CertificateAge { remaining_s, lifetime_s } = identity.link_certificate_age();
         // More remains than the lifetime if the clock was set back.
         if has_new_ca
             || lifetime_s.unsigned_abs().abs_diff(wanted.as_secs()) > 1
@@ -48,7 +50,7 @@ pub async fn renew_as_core(
                 link.set_server_config(Some(identity.link.server_config()));
             }
         }
-        has_new_ca = timeout(LOOK_EVERY, identity.ca_changed.notified()).await.is_ok();
+        has_new_ca = timeout(CHECK_EVERY, identity.ca_changed.notified()).await.is_ok();
     }
 }
 
@@ -70,10 +72,10 @@ pub async fn renew_as_edge(
     let proof = Some(identity.key.prove("Renew", "")?);
     let mut saved = identity.trusted_cas();
     let mut unconfirmed = *cas.borrow_and_update();
-    let mut ask_next = Instant::now() + LOOK_EVERY;
+    let mut ask_next = Instant::now() + CHECK_EVERY;
     let mut log_next = Instant::now();
     loop {
-        let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
+        let CertificateAge { remaining_s, lifetime_s } = identity.link_certificate_age();
         let is_down = problem.borrow().is_some();
         if cas.has_changed().unwrap_or(false) {
             unconfirmed = *cas.borrow_and_update();
@@ -101,7 +103,10 @@ pub async fn renew_as_edge(
                     debug!("the edge has new certificates");
                     unconfirmed.take_if(|wanted| saved.follows(*wanted));
                     let updated = identity.update(|credentials| *credentials = renewed).await;
-                    report(updated.map(|()| saved = identity.trusted_cas()));
+                    if updated.is_ok() {
+                        saved = identity.trusted_cas();
+                    }
+                    report(updated);
                 }
                 Err(CallError::Refused(reason)) => return Err(CredentialsError::Refused(reason)),
                 Err(CallError::Unavailable(problems)) if Instant::now() >= log_next => {
@@ -114,7 +119,7 @@ pub async fn renew_as_edge(
                 Err(CallError::Unavailable(_)) => {}
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
     }
 }
 

@@ -9,8 +9,8 @@ use crate::error::{CredentialsError, Result};
 
 const PREFIX: &str = "trb1";
 
-/// The hash lets the node recognise the cluster before it sends the secret, by which the cluster
-/// recognises the node.
+/// The token with which a new node joins a cluster. The CA's hash lets the node recognise the
+/// cluster before it sends the secret, by which the cluster recognises the node.
 #[derive(Clone)]
 pub struct JoinToken {
     pub ca: Fingerprint,
@@ -27,13 +27,12 @@ impl FromStr for JoinToken {
     type Err = CredentialsError;
 
     fn from_str(text: &str) -> Result<Self> {
-        let token = match Vec::from_iter(text.split('.'))[..] {
-            [PREFIX, ca, secret] => Fingerprint::try_from(ca.to_owned())
-                .ok()
-                .map(|ca| JoinToken { ca, secret: secret.into() }),
-            _ => None,
+        let [PREFIX, ca, secret] = text.split('.').collect::<Vec<_>>()[..] else {
+            return Err(CredentialsError::MalformedToken);
         };
-        token.ok_or(CredentialsError::MalformedToken)
+        let ca =
+            Fingerprint::try_from(ca.to_owned()).map_err(|_| CredentialsError::MalformedToken)?;
+        Ok(JoinToken { ca, secret: secret.into() })
     }
 }
 

@@ -19,11 +19,13 @@ const POOLS: usize = 4;
 /// The size of the largest legal request. No request counts as more, whatever it claims to be
 /// inflated to.
 const LARGEST_FRAME_BYTES: usize = MAX_REQUEST_BYTES + MAX_BULK_BYTES;
-/// One edge may hold this much of each pool, and no more than the pool divided by `EDGES_PER_POOL`.
-/// A larger request runs alone.
+/// The most bytes that one edge may hold of each pool. Its share is also at most the pool divided
+/// by `EDGES_PER_POOL`. A larger request runs alone.
 const EDGE_BYTES: usize = 32 << 20;
+/// The least number of edges whose full shares fit into one pool.
 const EDGES_PER_POOL: usize = 8;
-/// A transport buffers up to about this much of a request that is not read yet.
+/// The flow control window of a stream: a transport buffers up to about this many bytes of a
+/// request that is not read yet.
 pub(crate) const STREAM_WINDOW_BYTES: usize = 5 << 18;
 /// The bytes that may be buffered for an edge's waiting requests. Further requests are rejected,
 /// and the edge sends them again.
@@ -48,7 +50,8 @@ pub struct RequestMemory {
 /// The name of a peer, which is a tenant of the pools.
 type PeerKey = Arc<str>;
 
-/// A request takes from `received` first, so no two requests wait for each other.
+/// The two memory pools of one role: for requests as they arrive, and for their inflated form. A
+/// request takes from `received` first, so no two requests wait for each other.
 #[derive(Clone)]
 struct Pools {
     received: Budget<PeerKey>,
@@ -61,7 +64,7 @@ pub(crate) struct PeerBudget {
     pools: Pools,
     share: Share,
     waiting_bytes: Budget,
-    /// A notification closes a connection.
+    /// The peer's open connections, oldest first. Notifying an entry closes its connection.
     connections: Mutex<VecDeque<Weak<Notify>>>,
 }
 
@@ -70,7 +73,8 @@ impl RequestMemory {
     /// has more than half of a pool.
     pub const MIN_BYTES: usize = POOLS * 2 * LARGEST_FRAME_BYTES;
 
-    /// Less than [`MIN_BYTES`](Self::MIN_BYTES) is raised to it.
+    /// Divides `bytes` of memory among the pools. Less than [`MIN_BYTES`](Self::MIN_BYTES) is
+    /// raised to that minimum.
     pub fn new(bytes: usize) -> Self {
         let pool = || Budget::new(bytes.max(Self::MIN_BYTES) / POOLS);
         let pools = || Pools { received: pool(), inflated: pool() };
@@ -178,7 +182,7 @@ mod tests {
         let [stolen, honest] = ["stolen", "honest"].map(|name| memory.edge(name.into()));
         let _first = (stolen.receive(EDGE_BYTES).await.unwrap(), stolen.inflate(64 << 20).await);
         assert!(poll!(Box::pin(stolen.inflate(1))).is_pending());
-        let mut waiting = Vec::from_iter((0..100).map(|_| Box::pin(stolen.receive(2 << 20))));
+        let mut waiting: Vec<_> = (0..100).map(|_| Box::pin(stolen.receive(2 << 20))).collect();
         let mut refused = 0;
         for request in &mut waiting {
             refused += usize::from(poll!(request).is_ready());
@@ -191,10 +195,10 @@ mod tests {
     #[test]
     fn seven_edges_with_a_backlog_do_not_fill_the_least_memory() {
         let memory = RequestMemory::new(0);
-        let edges = Vec::from_iter((0..8).map(|number| memory.edge(number.to_string().into())));
+        let edges: Vec<_> = (0..8).map(|number| memory.edge(number.to_string().into())).collect();
         let take = |edge: &Arc<PeerBudget>| edge.receive(1 << 20).now_or_never();
-        let backlogs = edges[1..].iter().flat_map(|edge| std::iter::from_fn(move || take(edge)));
-        let _held = Vec::from_iter(backlogs);
+        let _held: Vec<_> =
+            edges[1..].iter().flat_map(|edge| std::iter::from_fn(move || take(edge))).collect();
         assert!(take(&edges[0]).is_some());
     }
 

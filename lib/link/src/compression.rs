@@ -16,14 +16,15 @@ use crate::frame::invalid;
 
 /// The most bulk data of a compressed request, and the size of the largest response to one.
 pub const MAX_INFLATED_BYTES: usize = 4 << 20;
-/// The stream can refer to its last 2 MiB, which a core keeps for each connection. That spans the
-/// scrape interval of about 100,000 series.
+/// The zstd window as a power of two: the stream can refer to its last 2 MiB, which a core keeps
+/// for each connection. That spans the scrape interval of about 100,000 series.
 const WINDOW_LOG: u32 = 21;
-/// Lower levels forget too much of the window to find the ids of series in it.
+/// The zstd level for requests. Lower levels forget too much of the window to find the ids of
+/// series in it.
 const STREAM_LEVEL: i32 = 6;
 const RESPONSE_LEVEL: i32 = 1;
 
-/// The client's end of the stream.
+/// The client's end of a connection's zstd stream, which compresses the bulk data of requests.
 #[derive(Default)]
 pub struct Compressor {
     encoder: Option<zstd::Encoder<'static, Vec<u8>>>,
@@ -50,7 +51,7 @@ impl Compressor {
     }
 }
 
-/// The server's end of the stream.
+/// The server's end of a connection's zstd stream, which inflates requests in their order.
 pub struct Inflater {
     /// The number of the request that is inflated next. It is `None` once one has failed.
     next: watch::Sender<Option<u64>>,
@@ -120,7 +121,7 @@ impl Turn<'_> {
         Ok(inflated.into())
     }
 
-    /// Lets the next request go on.
+    /// Marks this request as inflated, so that the connection's next request gets its turn.
     pub fn end(mut self) {
         self.has_ended = true;
     }
@@ -160,7 +161,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_refers_to_an_earlier_one_and_waits_for_it() {
-        let ids = Vec::from_iter((0..=255).flat_map(|at| Fingerprint::of([at]).0));
+        let ids: Vec<_> = (0..=255).flat_map(|at| Fingerprint::of([at]).0).collect();
         let mut compressor = Compressor::default();
         let [first, second] = [(); 2].map(|()| compressor.compress(&ids).unwrap());
         assert!(first.1.len() >= ids.len() && second.1.len() < 50, "{}", second.1.len());

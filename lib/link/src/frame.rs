@@ -12,7 +12,7 @@ pub const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// The maximum length of the bulk data that follows a request.
 pub(crate) const MAX_BULK_BYTES: usize = 64 << 20;
 
-/// All of a frame but its bulk data.
+/// Encodes the start of a frame: the two lengths and the message, without the bulk data.
 pub(crate) fn head(message: &impl Message, bulk_bytes: usize) -> Bytes {
     let mut framed = Vec::with_capacity(8 + message.encoded_len());
     framed.extend_from_slice(&(message.encoded_len() as u32).to_be_bytes());
@@ -28,16 +28,16 @@ pub struct Lengths {
     pub bulk: usize,
 }
 
-/// Reads the start of a frame whose message may have `most` bytes. Here and below, an error of the
-/// kind `InvalidData` means that the peer has violated the protocol.
+/// Reads the two lengths at the start of a frame whose message may have `max_message_bytes`. In
+/// this module, an error of the kind `InvalidData` means that the peer has violated the protocol.
 pub async fn read_lengths(
     stream: &mut (impl AsyncRead + Unpin),
-    most: usize,
+    max_message_bytes: usize,
 ) -> io::Result<Lengths> {
     let mut lengths = [[0; 4]; 2];
     stream.read_exact(lengths.as_flattened_mut()).await.map_err(io::Error::other)?;
     let [message, bulk] = lengths.map(|length| u32::from_be_bytes(length) as usize);
-    if message > most || bulk > MAX_BULK_BYTES {
+    if message > max_message_bytes || bulk > MAX_BULK_BYTES {
         return Err(invalid(format!(
             "a message of {message} bytes with {bulk} bytes of bulk data is too long"
         )));

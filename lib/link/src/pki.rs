@@ -33,7 +33,7 @@ const URI_PREFIX: &str = "tributary://";
 const MAX_NAME_BYTES: usize = 63;
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// Certificates begin this much earlier than they are made, for clocks that are behind.
+/// How far the validity of a certificate is backdated, to allow for clocks that are behind.
 pub(crate) const LEEWAY: Duration = DAY;
 const CA_LIFETIME: Duration = DAY.saturating_mul(3650);
 const SERVER_LIFETIME: Duration = DAY.saturating_mul(90);
@@ -66,7 +66,8 @@ pub struct TrustedCas {
 /// The private key of a node. It never leaves the node.
 pub struct NodeKey(KeyPair);
 
-/// A point of the curve P-256. Browsers and Python's gRPC reject certificates with Ed25519.
+/// The public key of a node, a point of the curve P-256. Browsers and Python's gRPC reject
+/// certificates with Ed25519.
 pub struct PublicKey(Vec<u8>);
 
 #[derive(Debug, Error)]
@@ -109,8 +110,8 @@ impl fmt::Display for PeerName {
 }
 
 impl PeerName {
-    /// Reads `core/NAME` or `edge/NAME` with any name. That of the core of `tributary dev` is
-    /// empty.
+    /// Parses `core/NAME` or `edge/NAME` without validating the name. The core of `tributary dev`
+    /// has an empty name.
     pub fn parse_unchecked(text: &str) -> Option<Self> {
         match text.split_once('/')? {
             ("core", name) => Some(PeerName::Core(name.into())),
@@ -119,7 +120,7 @@ impl PeerName {
         }
     }
 
-    /// Checks a name without its role.
+    /// Validates a node name that is given without `core/` or `edge/`.
     pub fn check_short(name: &str) -> Result<(), PkiError> {
         format!("edge/{name}").parse::<PeerName>().map(drop)
     }
@@ -201,7 +202,9 @@ impl CertificateAuthority {
         hosts: &[String],
         now_ms: i64,
     ) -> Result<String, PkiError> {
-        hosts.iter().try_for_each(|host| check_host(host))?;
+        for host in hosts {
+            check_host(host)?;
+        }
         let mut names = hosts.to_vec();
         names.push(NODE_DNS_NAME.to_owned());
         if name.is_core() {
@@ -225,11 +228,12 @@ impl CertificateAuthority {
 }
 
 impl TrustedCas {
-    /// The first two certificates of a PEM text.
+    /// Hashes the first two certificates of a PEM text, as the current and the previous CA.
     pub fn from_pem(certificates: &str) -> Option<Self> {
-        let all = CertificateDer::pem_slice_iter(certificates.as_bytes());
-        let mut all = all.map_while(Result::ok).map(Fingerprint::of);
-        Some(TrustedCas { current: all.next()?, previous: all.next() })
+        let mut hashes = CertificateDer::pem_slice_iter(certificates.as_bytes())
+            .map_while(Result::ok)
+            .map(Fingerprint::of);
+        Some(TrustedCas { current: hashes.next()?, previous: hashes.next() })
     }
 
     pub fn contains(self, ca: Fingerprint) -> bool {
@@ -241,14 +245,15 @@ impl TrustedCas {
     }
 
     /// Whether a node with these CAs has the current one of its cluster, and none that is withdrawn.
-    pub fn follows(self, of_cluster: Self) -> bool {
-        self.current == of_cluster.current && self.previous.is_none_or(|ca| of_cluster.contains(ca))
+    pub fn follows(self, cluster_cas: Self) -> bool {
+        self.current == cluster_cas.current
+            && self.previous.is_none_or(|ca| cluster_cas.contains(ca))
     }
 
-    /// Reads what `Display` has written.
+    /// Parses one or two hashes with a comma between them, as `Display` writes them.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut all = text.split(',').map_while(|hash| hash.to_owned().try_into().ok());
-        Some(TrustedCas { current: all.next()?, previous: all.next() })
+        let mut hashes = text.split(',').map_while(|hash| hash.to_owned().try_into().ok());
+        Some(TrustedCas { current: hashes.next()?, previous: hashes.next() })
     }
 }
 
@@ -261,7 +266,10 @@ impl From<Fingerprint> for TrustedCas {
 impl fmt::Display for TrustedCas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.current)?;
-        self.previous.map_or(Ok(()), |previous| write!(f, ",{previous}"))
+        if let Some(previous) = self.previous {
+            write!(f, ",{previous}")?;
+        }
+        Ok(())
     }
 }
 
@@ -367,8 +375,9 @@ mod tests {
         assert_eq!(proven.fingerprint(), key.public().fingerprint());
         assert!(PublicKey::proven(&proof, "RecoverKey", "secret").is_err());
         assert!(PublicKey::proven(&proof, "Join", "other").is_err());
-        let of_other = KeyProof { public_key: NodeKey::generate().public().0.into(), ..proof };
-        assert!(PublicKey::proven(&of_other, "Join", "secret").is_err());
+        let other_keys_proof =
+            KeyProof { public_key: NodeKey::generate().public().0.into(), ..proof };
+        assert!(PublicKey::proven(&other_keys_proof, "Join", "secret").is_err());
     }
 
     #[test]

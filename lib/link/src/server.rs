@@ -55,7 +55,8 @@ pub trait LinkService: Send + Sync + 'static {
         0
     }
 
-    /// `bulk` is what followed the request.
+    /// Handles one request of `peer`, and returns the response. `bulk` is the bulk data that
+    /// followed the request on its stream.
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind;
 }
 
@@ -74,13 +75,14 @@ struct Shared {
     logged: Mutex<Option<Instant>>,
 }
 
-/// The handshakes that may be under way. Above the first number, a peer has to show that it
-/// receives packets at its address. One address may have twice that number.
+/// The number of handshakes under way above which a peer has to show that it receives packets at
+/// its address. One address may have twice this number.
 const FEW_HANDSHAKES: usize = 64;
+/// The most QUIC handshakes that may be under way. Further connections are refused.
 const MAX_HANDSHAKES: usize = 1024;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A message of up to this size, without bulk data, waits for no memory. So heartbeats and reports
-/// pass a backlog of batches.
+/// The size of the largest message that needs no memory permit, if it has no bulk data. So
+/// heartbeats and reports pass a backlog of batches.
 const SMALL_BYTES: usize = 16 << 10;
 /// How long requests may take to end once the shutdown was requested.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,7 +92,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl LinkServer {
-    /// The endpoint must accept connections: see [`Identity::server_config`].
+    /// Creates a server for QUIC connections on `endpoint` and TCP connections from `tcp`. The
+    /// endpoint must accept connections: see [`Identity::server_config`].
     pub fn new(
         endpoint: Endpoint,
         tcp: TcpConnections,
@@ -115,8 +118,8 @@ impl LinkServer {
                 tokio::select! {
                     () = shutdown.requested() => break,
                     incoming = self.endpoint.accept() => match incoming {
-                        Some(incoming) => if let Some(admitted) = handshakes.admit(incoming) {
-                            let serving = serve_quic(admitted, self.shared.clone(), shutdown.clone());
+                        Some(incoming) => if let Some((incoming, permit)) = handshakes.admit(incoming) {
+                            let serving = serve_quic(incoming, permit, self.shared.clone(), shutdown.clone());
                             connections.push(Task::spawn("a connection of the link", serving));
                         }
                         None => break,
@@ -155,15 +158,17 @@ impl Handshakes {
         let new = Arc::new(incoming.remote_address().ip());
         let from_address = self.0.iter().filter_map(Weak::upgrade).filter(|other| *other == new);
         // A connection that is dropped is refused.
-        (self.0.len() < MAX_HANDSHAKES && from_address.count() < 2 * FEW_HANDSHAKES).then(|| {
-            self.0.push(Arc::downgrade(&new));
-            (incoming, new)
-        })
+        if self.0.len() >= MAX_HANDSHAKES || from_address.count() >= 2 * FEW_HANDSHAKES {
+            return None;
+        }
+        self.0.push(Arc::downgrade(&new));
+        Some((incoming, new))
     }
 }
 
 async fn serve_quic(
-    (incoming, permit): (Incoming, Handshake),
+    incoming: Incoming,
+    permit: Handshake,
     shared: Arc<Shared>,
     shutdown: Shutdown,
 ) {
@@ -182,7 +187,7 @@ async fn serve_quic(
         }
         Err(error) => return shared.log_refusal(address, &error.to_string()),
     };
-    let chain = certificates_of(&connection).unwrap_or_default();
+    let chain = peer_certificates(&connection).unwrap_or_default();
     if chain.first().and_then(Certified::read).is_some_and(|peer| peer.name.is_core()) {
         connection.set_receive_window(u32::MAX.into());
     }
@@ -353,7 +358,8 @@ impl Session {
     }
 }
 
-/// A thin line may take any time, as long as the data keeps coming.
+/// Reads `length` bytes of bulk data, with a timeout for each chunk. So a slow link may take any
+/// time, as long as the data keeps coming.
 async fn read_bulk(receiver: &mut Receiver, length: usize) -> io::Result<Bytes> {
     let mut bulk = vec![0; length];
     for chunk in bulk.chunks_mut(CHUNK_BYTES) {
@@ -372,6 +378,6 @@ impl Shared {
     }
 }
 
-fn certificates_of(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+fn peer_certificates(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
     connection.peer_identity()?.downcast().ok().map(|chain| *chain)
 }

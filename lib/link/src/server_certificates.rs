@@ -48,9 +48,8 @@ fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
 
 impl ResolvesServerCert for ServerCertificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let [cluster_certificate, file_certificate] =
-            [&self.cluster_certificate, &self.file_certificate]
-                .map(|certificate| certificate.read().clone());
+        let cluster_certificate = self.cluster_certificate.read().clone();
+        let file_certificate = self.file_certificate.read().clone();
         let is_from_cluster = matches!(hello.server_name(), Some(CORE_DNS_NAME | NODE_DNS_NAME));
         if is_from_cluster { cluster_certificate } else { file_certificate.or(cluster_certificate) }
     }

@@ -20,7 +20,8 @@ pub struct TcpAcceptor {
     accepted: mpsc::Sender<Accepted>,
 }
 
-/// The other end of a [`TcpAcceptor`].
+/// The queue of connections that a [`TcpAcceptor`] has accepted, from which the link's server takes
+/// them.
 pub struct TcpConnections(pub(crate) mpsc::Receiver<Accepted>);
 
 pub(crate) struct Accepted {

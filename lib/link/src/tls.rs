@@ -25,8 +25,9 @@ pub(crate) const ALPN: &[u8] = b"tributary/1";
 /// A connection between cores is dead after this long without any response.
 const CORE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const CORE_KEEP_ALIVE: Duration = Duration::from_millis(500);
-/// The same for an edge, which may be three seconds away and pays for each byte. It notices a dead
-/// core after 4 to 6 seconds, or after three times QUIC's probe timeout if that is longer.
+/// An edge's connection is dead after this long without any response. An edge may be three seconds
+/// away, and pays for each byte. It notices a dead core after 4 to 6 seconds, or after three times
+/// QUIC's probe timeout if that is longer.
 pub(crate) const EDGE_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) const EDGE_KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The round trip that QUIC assumes at first. It repeats an unanswered first packet after three
@@ -89,15 +90,17 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// The certificates are PEM. That of the node may have expired: the node then runs, and renews
-    /// it once it reaches a core.
+    /// Creates an identity from the PEM certificates of the CA and the node. The node's certificate
+    /// may have expired: the node then runs, and renews it once it reaches a core.
     pub fn new(ca: &str, certificate: &str, key: &NodeKey) -> Result<Self, IdentityError> {
         let chain = certificates_in(certificate)?;
         let key = PrivateKeyDer::from_pem_slice(key.pem().as_bytes()).map_err(tls)?;
         let Certified { name, key: fingerprint, validity } =
             chain.first().and_then(Certified::read).ok_or(IdentityError::NoName)?;
         let mut roots = RootCertStore::empty();
-        certificates_in(ca)?.into_iter().try_for_each(|ca| roots.add(ca)).map_err(tls)?;
+        for ca in certificates_in(ca)? {
+            roots.add(ca).map_err(tls)?;
+        }
         let roots = Arc::new(roots);
         let provider = link_provider();
 
@@ -244,7 +247,8 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// All nodes support X25519, so a client need not compute key shares for slower groups.
+/// The crypto provider for the link, with X25519 as its only key exchange. All nodes support that,
+/// so a client need not compute key shares for slower groups.
 fn link_provider() -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(provider());
     provider.kx_groups.retain(|group| group.name() == rustls::NamedGroup::X25519);

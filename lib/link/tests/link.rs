@@ -110,7 +110,7 @@ impl Network for Loopback {
 }
 
 fn link(identity: Identity, addresses: &[SocketAddr]) -> Link {
-    let addresses = Vec::from_iter(addresses.iter().map(ToString::to_string));
+    let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
     Link::new(
         Loopback::default(),
         identity,
@@ -170,7 +170,7 @@ async fn compressed_requests_that_run_together_take_few_bytes() {
     for transport in [Transport::Quic, Transport::Tcp] {
         let link = link_over(transport, identity(&ca, "edge/b"), addresses.clone());
         let ask = |bulk: usize| link.ask_compressed(ReadFile::default(), vec![7; bulk].into());
-        let lengths = Vec::from_iter((0..20).map(|number| number * 50_000));
+        let lengths: Vec<_> = (0..20).map(|number| number * 50_000).collect();
         let answers = futures::future::join_all(lengths.iter().copied().map(ask)).await;
         for (length, answer) in lengths.iter().zip(answers) {
             assert_eq!(answer.expect("answers"), format!("edge/b ReadFile {length}"));
@@ -236,15 +236,15 @@ async fn both_cas_are_trusted_until_the_previous_one_is_withdrawn() {
     let old = ca();
     let new = old.successor(now_ms()).expect("creates");
     let only_new = new.without_previous();
-    for (of_core, of_edge, is_accepted) in [
+    for (core_ca, edge_ca, is_accepted) in [
         (&old, &new, true),
         (&new, &old, true),
         (&new, &only_new, true),
         (&only_new, &new, true),
         (&only_new, &old, false),
     ] {
-        let (address, _stop) = serve(&identity(of_core, "core/a"), ANYWHERE);
-        let answer = ask(&link(identity(of_edge, "edge/b"), &[address]), 0).await;
+        let (address, _stop) = serve(&identity(core_ca, "core/a"), ANYWHERE);
+        let answer = ask(&link(identity(edge_ca, "edge/b"), &[address]), 0).await;
         assert_eq!(answer.is_ok(), is_accepted, "{answer:?}");
     }
 }

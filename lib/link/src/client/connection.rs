@@ -18,11 +18,12 @@ use crate::frame;
 use crate::tls::Validity;
 use crate::transport::{ByteCounts, Delivery, Receiver, Sender, http2};
 
-/// A connection is stalled if less than this arrives at the core within a response timeout, while a
-/// request waits to be sent. Keep-alives alone stay below it.
+/// The least number of bytes that must arrive at the core within a response timeout, while a
+/// request waits to be sent. With less the connection counts as stalled. Keep-alives alone stay
+/// below it.
 const MIN_PROGRESS_BYTES: u64 = 8 << 10;
-/// It is also stalled if it loses this many times as much as arrives. Where only small packets pass,
-/// the last one of each retransmission would look like progress.
+/// The most lost bytes for each delivered byte before a connection counts as stalled. Where only
+/// small packets pass, the last one of each retransmission would look like progress.
 const MAX_LOST_PER_DELIVERED: u64 = 3;
 /// The IPv4 and UDP headers of a datagram, which a network provider charges for too.
 const DATAGRAM_HEADER_BYTES: u64 = 28;
@@ -33,11 +34,26 @@ pub(super) struct Connection {
     /// The certificate that this node has shown. The core closes the connection when it expires.
     pub(super) certificate: Validity,
     pub(super) opened: Instant,
-    /// It is `None` after a compressed request was cancelled while it was being sent.
+    /// The zstd stream for this connection's compressed requests. It is `None` after a compressed
+    /// request was cancelled while it was being sent.
     compressor: tokio::sync::Mutex<Option<Compressor>>,
-    /// The bytes of all connections of the link, and those sent and received that this one has added.
+    /// The bytes that all connections of the link have sent and received.
     totals: Arc<ByteCounts>,
-    counted: Mutex<(u64, u64)>,
+    /// The part of this connection's bytes that has been added to `totals`.
+    counted: Mutex<CountedBytes>,
+}
+
+#[derive(Default)]
+struct CountedBytes {
+    sent: u64,
+    received: u64,
+}
+
+/// The bytes of a connection that have arrived at the core, and those that were lost on the
+/// way.
+struct SendProgress {
+    delivered: u64,
+    lost: u64,
 }
 
 pub(super) enum Multiplexer {
@@ -73,8 +89,8 @@ impl Connection {
         }
     }
 
-    /// A slow network may take longer than `response_timeout` for the request, as long as bytes
-    /// arrive. The core may not take longer for its response.
+    /// Sends a request and reads its response. Sending may take longer than `response_timeout` on a
+    /// slow network, as long as bytes arrive. The core may not take longer for its response.
     pub(super) async fn exchange(
         &self,
         outgoing: Outgoing<'_>,
@@ -104,13 +120,13 @@ impl Connection {
         // Compressed requests leave in the order in which the core has to inflate them.
         let mut turn = None;
         if is_compressed {
-            let mut place = self.compressor.lock().await;
+            let mut guard = self.compressor.lock().await;
             let mut compressor =
-                place.take().ok_or_else(|| io::Error::other("an earlier request has failed"))?;
+                guard.take().ok_or_else(|| io::Error::other("an earlier request has failed"))?;
             let header;
             (header, bulk) = compressor.compress(&bulk)?;
             request.compressed = Some(header);
-            turn = Some((place, compressor));
+            turn = Some((guard, compressor));
         }
         let (mut sender, delivery) = self.open_stream(can_wait).await?;
         sender.write(frame::head(&request, bulk.len())).await?;
@@ -123,8 +139,8 @@ impl Connection {
             sender.write(bulk.split_to(length)).await?;
         }
         sender.finish()?;
-        if let Some((mut place, compressor)) = turn {
-            *place = Some(compressor);
+        if let Some((mut guard, compressor)) = turn {
+            *guard = Some(compressor);
         }
         Ok(delivery)
     }
@@ -146,23 +162,26 @@ impl Connection {
 
     async fn await_stall(&self, period: Duration) {
         loop {
-            let (delivered_before, lost_before) = self.delivered_and_lost_bytes();
+            let before = self.send_progress();
             sleep(period).await;
-            let (delivered, lost) = self.delivered_and_lost_bytes();
-            let least = MIN_PROGRESS_BYTES.max((lost - lost_before) / MAX_LOST_PER_DELIVERED);
-            if delivered.saturating_sub(delivered_before) < least {
+            let after = self.send_progress();
+            let least = MIN_PROGRESS_BYTES.max((after.lost - before.lost) / MAX_LOST_PER_DELIVERED);
+            if after.delivered.saturating_sub(before.delivered) < least {
                 return;
             }
         }
     }
 
-    fn delivered_and_lost_bytes(&self) -> (u64, u64) {
+    fn send_progress(&self) -> SendProgress {
         match &self.multiplexer {
             Multiplexer::Quic(connection) => {
                 let stats = connection.stats();
-                (stats.udp_tx.bytes.saturating_sub(stats.path.lost_bytes), stats.path.lost_bytes)
+                let lost = stats.path.lost_bytes;
+                SendProgress { delivered: stats.udp_tx.bytes.saturating_sub(lost), lost }
             }
-            Multiplexer::Http2(client) => (client.state().delivered_bytes, 0),
+            Multiplexer::Http2(client) => {
+                SendProgress { delivered: client.state().delivered_bytes, lost: 0 }
+            }
         }
     }
 
@@ -192,9 +211,9 @@ impl Connection {
             }
             Multiplexer::Http2(client) => (client.counts.sent.get(), client.counts.received.get()),
         };
-        self.totals.sent.add(sent - counted.0);
-        self.totals.received.add(received - counted.1);
-        *counted = (sent, received);
+        self.totals.sent.add(sent - counted.sent);
+        self.totals.received.add(received - counted.received);
+        *counted = CountedBytes { sent, received };
     }
 }
 

@@ -20,9 +20,10 @@ use crate::pki::CORE_DNS_NAME;
 use crate::tls::Identity;
 use crate::transport::{ByteCounts, ByteStream, Metered, Transport, http2};
 
-/// The timeouts for the handshakes. An edge may be a round trip of three seconds away. A QUIC
-/// handshake without any response ends sooner, at its idle timeout.
+/// The timeout for a core's handshake with another core.
 const CORE_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for an edge's handshake. An edge may be a round trip of three seconds away. A QUIC
+/// handshake without any response ends sooner, at its idle timeout.
 const EDGE_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Opens the sockets of a link. The simulator has a network of its own.
@@ -61,7 +62,8 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
-    /// The error has the reason of each transport's first route, and that of the last one over TCP,
+    /// Tries the routes, each after its delay, and returns the first connection that succeeds. The
+    /// error has the reason of each transport's first route, and that of the last one over TCP,
     /// which is an address from `--join` if there is any.
     pub(super) async fn connect_to_any(&self, attempts: &Attempts) -> Result<Connection, String> {
         let attempt = |position: usize| async move {

@@ -46,8 +46,9 @@ struct LinkState {
     connection: Option<Arc<Connection>>,
     /// The transport of the latest connection.
     transport: Option<Transport>,
-    /// The number of attempts to connect that have failed, and the reason for the last failure.
+    /// The number of attempts to connect that have failed.
     failures: u64,
+    /// Why the last attempt to connect has failed, or why there is no connection.
     last_failure: String,
 }
 
@@ -71,13 +72,14 @@ impl LinkState {
 pub struct LinkStatus {
     /// The transport and the round trip of the connection, if there is one.
     pub connection: Option<(Transport, Duration)>,
-    /// The bytes of all connections so far. They include the IP and UDP headers, but not those of
-    /// TCP.
+    /// The bytes that all connections of the link have sent so far. They include the IP and UDP
+    /// headers, but not those of TCP.
     pub sent_bytes: u64,
+    /// The bytes that all connections of the link have received so far, with IP and UDP headers.
     pub received_bytes: u64,
 }
 
-/// The totals of one connection.
+/// The numbers of packets that one QUIC connection has sent and lost.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PacketCounts {
     pub sent: u64,
@@ -103,8 +105,9 @@ pub enum LinkError {
 }
 
 impl Link {
-    /// `addresses` must not be empty. `response_timeout` is for a core that hangs: both transports
-    /// notice a dead one within seconds.
+    /// Creates a link that connects at its first request. `addresses` must not be empty.
+    /// `response_timeout` is for a core that hangs: both transports notice a dead one within
+    /// seconds.
     pub fn new(
         network: impl Network,
         identity: Identity,
@@ -136,7 +139,8 @@ impl Link {
         Link { to: Some(core), ..self }
     }
 
-    /// Returns a link that sends at most so much bulk data, after compression. Zero is no limit.
+    /// Returns a link that sends at most `bytes_per_second` of bulk data, measured after
+    /// compression. Zero means no limit.
     #[must_use]
     pub fn limited_to(self, bytes_per_second: u64) -> Self {
         Link { rate_limit: NonZeroU64::new(bytes_per_second).map(RateLimit::new), ..self }
@@ -195,9 +199,9 @@ impl Link {
         self.ask_in_form(request, bulk, false).await
     }
 
-    /// Does what [`Link::ask`] does, and compresses the bulk data together with that of the earlier
-    /// calls. It needs the format level `Levels::COMPRESSED_LINK`. Cancelling it may end the
-    /// connection.
+    /// Sends a request like [`Link::ask`], and compresses its bulk data together with that of
+    /// earlier calls. It needs the format level `Levels::COMPRESSED_LINK`. Cancelling it may end
+    /// the connection.
     pub async fn ask_compressed<R: Request>(
         &self,
         request: R,
@@ -221,11 +225,11 @@ impl Link {
             Ok(ResponseKind::Elsewhere(reason)) => Err(LinkError::Unavailable(reason)),
             Ok(answer) => {
                 let got = answer.name();
-                let what =
-                    || format!("an answer of the kind {got} is not valid for the request {asked}");
-                request
-                    .check(answer)
-                    .ok_or_else(|| self.protocol_error(open.route.address.clone(), what()))
+                request.check(answer).ok_or_else(|| {
+                    let what =
+                        format!("an answer of the kind {got} is not valid for the request {asked}");
+                    self.protocol_error(open.route.address.clone(), what)
+                })
             }
             Err(error) => Err(error),
         };
@@ -333,7 +337,8 @@ impl Link {
         }
     }
 
-    /// After a renewal, new requests get a new connection, and the old one ends with its last
+    /// The current connection, unless it is closed or was made with an earlier certificate. So
+    /// after a renewal, new requests get a new connection, and the old one ends with its last
     /// request.
     fn open_connection(&self) -> Option<Arc<Connection>> {
         let open = self.state.lock().connection.clone()?;

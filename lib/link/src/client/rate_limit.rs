@@ -6,12 +6,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// After a pause, the bytes of this much time may be sent at once.
+/// The size of the token bucket: after an idle time, the bytes for this much time may be sent at
+/// once.
 const BURST: Duration = Duration::from_millis(50);
 
 pub(crate) struct RateLimit {
     bytes_per_second: NonZeroU64,
-    /// When the line has carried all bytes that were admitted so far.
+    /// The time at which all bytes admitted so far will have been sent at the configured rate.
     free_at: Mutex<Instant>,
 }
 

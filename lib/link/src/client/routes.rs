@@ -16,19 +16,21 @@ const HEAD_START: Duration = Duration::from_millis(200);
 const FALLBACK_DELAY: Duration = Duration::from_secs(1);
 /// A connection that has lasted this long shows that its transport works.
 const PROVEN_AFTER: Duration = Duration::from_secs(60);
-/// After so many QUIC connections in a row have failed earlier, TCP is tried first. Some firewalls
-/// let a handshake pass, and drop what follows. Others let UDP pass only to a core that cannot serve.
+/// The number of QUIC connections in a row that may fail before `PROVEN_AFTER`, until TCP is tried
+/// first. Some firewalls let a handshake pass, and drop what follows. Others let UDP pass only to a
+/// core that cannot serve.
 const MAX_EARLY_FAILURES: u32 = 3;
 /// The backoff between two probes for a better route, while the link uses TCP. A probe that gets no
 /// response takes about 5 kB for each core.
 const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 
-/// Names with ports, in the order of preference. They are looked up for each connection.
+/// The `host:port` addresses of the cores, in the order of preference. The names are resolved again
+/// for each connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
     /// The UDP ports of the link.
     pub quic: Vec<String>,
-    /// The admin ports.
+    /// The admin ports, which serve the link over TCP.
     pub tcp: Vec<String>,
 }
 
@@ -42,7 +44,7 @@ pub(super) struct Route {
 pub(super) type Attempts = Vec<(Duration, Route)>;
 
 pub(super) struct Routes {
-    /// In the order of preference. It is never empty.
+    /// All routes in the order of preference. The list is never empty.
     all: Vec<Route>,
     /// The route that is connected, or is the first of its transport to be tried.
     current: Option<Route>,
@@ -59,9 +61,10 @@ impl From<Vec<String>> for Addresses {
 
 impl Addresses {
     fn into_routes(self) -> Vec<Route> {
-        let route = |transport| move |address| Route { transport, address };
-        let quic = self.quic.into_iter().map(route(Transport::Quic));
-        quic.chain(self.tcp.into_iter().map(route(Transport::Tcp))).collect()
+        let quic =
+            self.quic.into_iter().map(|address| Route { transport: Transport::Quic, address });
+        let tcp = self.tcp.into_iter().map(|address| Route { transport: Transport::Tcp, address });
+        quic.chain(tcp).collect()
     }
 }
 
@@ -115,7 +118,8 @@ impl Routes {
         staggered(self.all[..position.unwrap_or(0)].iter().cloned())
     }
 
-    /// Takes note of how long a connection has lasted so far.
+    /// Resets the failure count and the probe backoff once a QUIC connection has lasted long enough
+    /// to show that QUIC works.
     pub(super) fn note_age(&mut self, route: &Route, lasted: Duration) {
         if route.transport == Transport::Quic && lasted >= PROVEN_AFTER {
             self.early_failures = 0;
@@ -135,8 +139,8 @@ impl Routes {
     }
 
     fn beginning_at_current(&self, transport: Transport) -> Vec<Route> {
-        let of_transport = self.all.iter().filter(|route| route.transport == transport);
-        let mut routes = Vec::from_iter(of_transport.cloned());
+        let mut routes: Vec<_> =
+            self.all.iter().filter(|route| route.transport == transport).cloned().collect();
         let position = routes.iter().position(|route| Some(route) == self.current.as_ref());
         routes.rotate_left(position.unwrap_or(0));
         routes
@@ -168,9 +172,11 @@ mod tests {
     }
 
     fn described(attempts: &Attempts) -> String {
-        let describe =
-            |(delay, route): &(Duration, Route)| format!("{}@{}", route.address, delay.as_millis());
-        Vec::from_iter(attempts.iter().map(describe)).join(" ")
+        attempts
+            .iter()
+            .map(|(delay, route)| format!("{}@{}", route.address, delay.as_millis()))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Connects to the first route, and loses it.
@@ -192,7 +198,9 @@ mod tests {
     #[test]
     fn tcp_comes_first_where_quic_keeps_failing_after_its_handshake() {
         let mut routes = routes();
-        (0..3).for_each(|_| fail_after(&mut routes, 5 * SECOND));
+        for _ in 0..3 {
+            fail_after(&mut routes, 5 * SECOND);
+        }
         assert_eq!(described(&routes.attempts()), "A@0 B@200 b@1200 a@1400");
         fail_after(&mut routes, 5 * SECOND);
         assert_eq!(described(&routes.attempts()), "a@0 b@200 B@1200 A@1400");
@@ -205,7 +213,7 @@ mod tests {
         let began = Instant::now();
         let is_probed = |second: &u32| !routes.take_probes(began + *second * SECOND).is_empty();
         assert_eq!(
-            Vec::from_iter((0..1000).filter(is_probed)),
+            (0..1000).filter(is_probed).collect::<Vec<_>>(),
             [0, 10, 30, 70, 150, 310, 610, 910]
         );
     }

@@ -29,12 +29,13 @@ use tributary_runtime::{Shutdown, TaskFailure};
 use super::incoming::Incoming;
 use super::server::{Alpn, TlsAcceptor, TlsPolicy};
 
-/// How long a listener rests after a failed accept.
+/// The backoff of a listener after a failed accept.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-/// How long a new connection waits before a further unprotected one is evicted for it.
+/// The interval at which unprotected connections are evicted while a new connection waits for
+/// capacity.
 const UNPROTECTED_EVICTION_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a new connection waits before a further one is evicted for it, if that may abort a
-/// request.
+/// The interval at which connections are evicted while a new one waits for capacity, if an eviction
+/// may abort a request.
 const ABORTING_EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The protocol of a port.

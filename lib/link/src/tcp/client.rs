@@ -39,7 +39,7 @@ pub async fn connect(
 pub fn client_config(ca: TrustedCas, alpn: Alpn) -> ClientConfig {
     let verifier = verifier(move |ServerCertificate { own, others, name, now }| {
         let cas = others.iter().filter(|other| ca.contains(Fingerprint::of(other)));
-        ServerCertificate { own, others, name, now }.verify(&Vec::from_iter(cas.cloned()))
+        ServerCertificate { own, others, name, now }.verify(&cas.cloned().collect::<Vec<_>>())
     });
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -80,14 +80,14 @@ pub struct ServerCertificate<'a> {
 }
 
 impl ServerCertificate<'_> {
-    /// The usual check: one of the CAs has signed the certificate, which is valid now and for the
-    /// server's name.
+    /// Verifies that one of `cas` has signed the server's certificate, and that the certificate is
+    /// valid now and for the server's name.
     pub fn verify(&self, cas: &[CertificateDer<'_>]) -> Result<(), Error> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(cas.iter().cloned());
         let own = self.own.try_into()?;
-        let all = provider().signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&own, &roots, self.others, self.now, all)?;
+        let algorithms = provider().signature_verification_algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&own, &roots, self.others, self.now, algorithms)?;
         verify_server_name(&own, self.name)
     }
 }

@@ -24,7 +24,8 @@ pub struct ClientCertificates {
 }
 
 impl ClientCertificates {
-    /// `cas` is PEM. Clients without a certificate can still connect, and need an API key.
+    /// Creates a verifier that trusts the CA certificates in the PEM text `cas`. Clients without a
+    /// certificate can still connect, and need an API key.
     pub fn new(cas: &str, tenants: BTreeMap<String, Tenant>) -> Result<Self, IdentityError> {
         let mut roots = RootCertStore::empty();
         for ca in CertificateDer::pem_slice_iter(cas.as_bytes()) {
@@ -38,13 +39,13 @@ impl ClientCertificates {
     /// The rights of a certificate that the handshake has verified.
     pub(super) fn principal(&self, certificate: &CertificateDer<'_>) -> Option<Principal> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-        let names = names_of(&certificate).unwrap_or_default();
+        let names = subject_alt_names(&certificate).unwrap_or_default();
         // The CA of the cluster may be in the file by mistake.
         if names.iter().any(|name| PeerName::from_uri(name).is_some()) {
             return None;
         }
-        let tenants =
-            BTreeSet::from_iter(names.iter().filter_map(|name| self.tenants.get(*name)).cloned());
+        let tenants: BTreeSet<_> =
+            names.iter().filter_map(|name| self.tenants.get(*name)).cloned().collect();
         Some(Principal {
             name: format!("certificate:{names:?}"),
             roles: vec![Role::Tenants { tenants, scopes: [Scope::Write].into() }],
@@ -53,9 +54,10 @@ impl ClientCertificates {
     }
 }
 
-/// The DNS names and URIs. The common name does not count, since the name constraints of a CA do
-/// not apply to it. For the same reason, one kind of name must not pass for the other.
-fn names_of<'a>(certificate: &X509Certificate<'a>) -> Option<Vec<&'a str>> {
+/// The DNS names and URIs among a certificate's subject alternative names. The common name does not
+/// count, since the name constraints of a CA do not apply to it. For the same reason, one kind of
+/// name must not pass for the other.
+fn subject_alt_names<'a>(certificate: &X509Certificate<'a>) -> Option<Vec<&'a str>> {
     let names = &certificate.subject_alternative_name().ok()??.value.general_names;
     let text = |name: &GeneralName<'a>| match name {
         GeneralName::DNSName(text) if !text.contains(':') => Some(*text),

@@ -29,8 +29,8 @@ pub struct Incoming {
 /// Why a connection has ended before its handshake did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
-    /// This is no error of the client. A load balancer checks a port by a connection without any
-    /// bytes.
+    /// The connection was closed, which does not count as an error of the client. A load balancer
+    /// checks a port by a connection without any bytes.
     #[error("the client has disconnected, the connection was evicted, or the server is stopping")]
     Closed,
     #[error("the client has not completed the TLS handshake in time")]
@@ -46,8 +46,8 @@ impl Incoming {
         self.handshake_beside(None).await
     }
 
-    /// Does the same on a port that also serves the `link`. The connection of an edge goes there,
-    /// and counts as closed here.
+    /// Makes the TLS handshake like [`Incoming::handshake`], on a port that also serves the `link`.
+    /// An edge's connection is passed to the link, and gives [`HandshakeError::Closed`] here.
     pub async fn handshake_beside(
         self,
         link: Option<&TcpAcceptor>,

@@ -111,7 +111,9 @@ impl TlsAcceptor {
         if first[0] == HANDSHAKE {
             let address = stream.peer_addr()?;
             let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-            if let Some(link) = link.filter(|_| TcpAcceptor::is_for_link(&start.client_hello())) {
+            if let Some(link) = link
+                && TcpAcceptor::is_for_link(&start.client_hello())
+            {
                 link.accept(start, address).await;
                 return Ok(None);
             }

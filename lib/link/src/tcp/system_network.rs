@@ -32,10 +32,14 @@ impl SystemNetwork {
         SystemNetwork(Matcher::from_env())
     }
 
-    /// The proxy for an address, if it has one. `localhost` would be another machine there.
+    /// The proxy for an address, if it has one. `localhost` never has one, since the name would
+    /// mean the proxy's machine.
     pub fn proxy_for(&self, address: &str) -> Option<Proxy> {
         let url: Uri = format!("https://{address}").parse().ok()?;
-        self.0.intercept(&url).filter(|_| url.host() != Some("localhost")).map(Proxy)
+        if url.host() == Some("localhost") {
+            return None;
+        }
+        self.0.intercept(&url).map(Proxy)
     }
 
     /// Connects through the proxy, or else directly: a node may have a proxy that is only meant for
@@ -103,12 +107,12 @@ impl Proxy {
         if self.0.uri().scheme() != Some(&Scheme::HTTP) {
             return Err(failure("is not supported: HTTPS_PROXY must begin with http://"));
         }
-        let advise = |error| {
+        let connected = open(&proxy, |error| format!("{proxy}: {error}")).await;
+        let mut stream = connected.map_err(|error| {
             io::Error::other(format!(
                 "the proxy in HTTPS_PROXY cannot be reached: {error}. Special characters in its password need percent-encoding"
             ))
-        };
-        let mut stream = open(&proxy, |error| format!("{proxy}: {error}")).await.map_err(advise)?;
+        })?;
         let status = match timeout(TUNNEL_TIMEOUT, self.ask(&mut stream, address)).await {
             Ok(Ok(status)) => status,
             Ok(Err(error)) => return Err(failure(&format!("gives no valid response: {error}"))),

@@ -36,9 +36,10 @@ const URL: &str = "https://core.tributary/";
 const PING_EVERY: Duration = Duration::from_secs(30);
 /// A core closes a connection on which nothing has arrived for this long.
 const SERVER_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// The window, and the headers of frames for many days.
+/// The most bytes that may have arrived on a connection without a request having read them. It
+/// allows for the flow control window, and for the frame headers of many days.
 const MAX_UNCONSUMED_BYTES: u64 = CONNECTION_WINDOW_BYTES as u64 + (32 << 20);
-/// Requests and responses have only a few pseudo-headers.
+/// The size limit of an HTTP/2 header list. Requests and responses have only a few pseudo-headers.
 const MAX_HEADER_BYTES: u32 = 1 << 10;
 
 /// An edge's end of a connection. Dropping it closes the connection.
@@ -46,7 +47,8 @@ pub(crate) struct Client {
     requests: SendRequest<Bytes>,
     state: Arc<Mutex<ClientState>>,
     pub(crate) counts: Arc<ByteCounts>,
-    /// Each request holds a clone until the core has read it.
+    /// A reference count of the requests that are being sent. Each holds a clone until the core has
+    /// read it.
     sending: Arc<()>,
     _driver: Task<()>,
 }
@@ -60,8 +62,9 @@ pub(crate) struct ClientState {
 }
 
 impl Client {
-    /// Returns once the core has responded, which shows that it has accepted the edge's
-    /// certificate. `counts` are those of the TCP connection.
+    /// Opens an HTTP/2 connection on `stream`. It returns once the core has responded, which shows
+    /// that the core has accepted the edge's certificate. `counts` are the byte counts of the TCP
+    /// connection.
     pub(crate) async fn open(
         stream: Box<dyn ByteStream>,
         counts: Arc<ByteCounts>,
@@ -116,7 +119,7 @@ async fn open_stream(requests: SendRequest<Bytes>) -> io::Result<(Sender, Delive
     let mut requests = requests.ready().await.map_err(io::Error::other)?;
     let (response, stream) = requests.send_request(request, false).map_err(io::Error::other)?;
     let delivery = response.map(|response| {
-        Ok(Receiver::of_http2(response.map_err(io::Error::other)?.into_body(), Arc::default()))
+        Ok(Receiver::from_http2(response.map_err(io::Error::other)?.into_body(), Arc::default()))
     });
     Ok((Sender::Http2(stream), delivery.boxed()))
 }
@@ -206,7 +209,7 @@ async fn accept_streams(
     let pass_on = async {
         loop {
             let (request, responder) = connection.accept().await?.ok()?;
-            let receiver = Receiver::of_http2(request.into_body(), consumed.clone());
+            let receiver = Receiver::from_http2(request.into_body(), consumed.clone());
             // The queue has space for all streams. Once the server stops, new ones are reset.
             let _ = requests.try_send((Responder::Http2(responder), receiver));
         }

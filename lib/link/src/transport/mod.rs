@@ -19,7 +19,7 @@ pub enum Transport {
     Tcp,
 }
 
-/// A TCP connection, or what stands for one.
+/// A bidirectional byte stream, such as a TCP connection or its simulated equivalent.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {}

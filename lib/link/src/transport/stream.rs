@@ -30,7 +30,7 @@ pub(crate) enum Receiver {
 /// Waits until the core has the whole request, and gives the stream of the response.
 pub(crate) type Delivery = BoxFuture<'static, io::Result<Receiver>>;
 
-/// The direction of the response, while the server reads the request.
+/// The server's half of a stream for the response, before it has read the whole request.
 pub(crate) enum Responder {
     Quic(quinn::SendStream),
     Http2(h2::server::SendResponse<Bytes>),
@@ -92,7 +92,7 @@ impl Sender {
 }
 
 impl Receiver {
-    pub(super) fn of_http2(stream: h2::RecvStream, consumed: Arc<Counter>) -> Self {
+    pub(super) fn from_http2(stream: h2::RecvStream, consumed: Arc<Counter>) -> Self {
         Receiver::Http2 { stream, unread: Bytes::new(), consumed }
     }
 }
