@@ -22,7 +22,8 @@ use crate::edge::Edge;
 use crate::error::EdgeError;
 use crate::options::Options;
 
-/// How long the last report may take, in addition to the time for the data.
+/// How long the edge waits for the cores to confirm its sign-off, in addition to the time for
+/// delivering its data.
 const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Error)]
@@ -46,8 +47,8 @@ pub enum LeaveError {
     NotForwarded(String),
 }
 
-/// Sends all that an edge's folder holds within `patience`, and signs off. If it succeeds, the
-/// folder may be deleted.
+/// Delivers all data in an edge's folder within the timeout `patience`, and signs the edge off. If
+/// that succeeds, the folder may be deleted.
 ///
 /// `forwarding` runs after the counts are sent, and says why the folder still has data for a
 /// destination.

@@ -27,22 +27,25 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::metrics::EdgeMetrics;
 
-/// The default is an edge without a reserve, whose writes fail while its disk is full.
+/// A file that holds disk space back, and lends it to the writes that free space on a full disk.
+/// The default value has no file, so that writes fail while the disk is full.
 #[derive(Default)]
 pub(crate) struct DiskReserve {
-    /// Locked during a write that borrows from it.
+    /// The reserve file, or `None` if there is no reserve. It is locked during a write that borrows
+    /// from it.
     file: Option<Mutex<Arc<dyn File>>>,
     path: String,
     size_bytes: u64,
-    /// The bytes that the file repeats. A file system cannot compress them. A write borrows this
-    /// much beyond its own size, for headers and partly used blocks.
+    /// The incompressible bytes that the file repeats. A write borrows their length in addition to
+    /// its own size, for headers and partly used blocks.
     filler: Bytes,
-    /// Set while the rest of the disk belongs to the shards of the same core.
+    /// True while the core that hosts this edge keeps the remaining disk space for its shards.
     is_declared_full: Arc<AtomicBool>,
     metrics: Arc<EdgeMetrics>,
 }
 
-/// What a write is for. Each purpose leaves a part of the reserve to those below it.
+/// The purpose of a write, which decides how much of the reserve it may borrow. Each variant leaves
+/// a part of the reserve to the variants after it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose {
     /// Messages for the outbox, which stay for as long as the cores are down.
@@ -59,7 +62,7 @@ pub(crate) trait WriteError: From<DiskError> {
 }
 
 impl DiskReserve {
-    /// Opens the file, which [`Self::restore`] fills.
+    /// Opens the reserve file in `dir`. It has its full size only after [`Self::restore`].
     pub(crate) async fn open(
         files: &dyn Files,
         dir: &str,
@@ -88,7 +91,8 @@ impl DiskReserve {
         self.metrics.disk_full.get() > 0
     }
 
-    /// Whether [`Self::restore`] may find that the state has changed.
+    /// Whether [`Self::restore`] should be called now, because the disk is full or was declared
+    /// full.
     pub(crate) fn needs_check(&self) -> bool {
         self.is_disk_full() || self.is_declared_full.load(Ordering::Relaxed)
     }

@@ -48,7 +48,8 @@ pub struct BootIdentity {
 }
 
 impl BootIdentity {
-    /// Draws the ids of a new start. An edge that was started before keeps its edge id.
+    /// Generates the random values for a new process. An edge that was started before keeps its
+    /// edge id.
     pub fn random() -> Self {
         BootIdentity {
             edge: EdgeId(rand::random()),
@@ -62,7 +63,8 @@ pub struct Edge {
     pub(crate) sequencer: Sequencer,
     outbox: StreamsService,
     senders: Senders,
-    /// `None` if the edge accepts no requests.
+    /// The file that remembers the edge's groups across restarts. `None` if the edge accepts no
+    /// requests.
     known_groups: Option<KnownGroupsFile>,
 }
 
@@ -165,8 +167,8 @@ impl Edge {
         Self::start(options, None, 0, files, clock, shards, inputs).await
     }
 
-    /// Makes a draining edge run on until the backup has its data. The receiver learns when the
-    /// shards have it.
+    /// Makes a draining edge keep running until the cluster's backup has its data. The returned
+    /// channel fires earlier, when the shards have acknowledged everything.
     pub(crate) fn run_until_backed_up(&mut self) -> oneshot::Receiver<()> {
         let (all_sent, receiver) = oneshot::channel();
         self.senders.all_sent = Some(all_sent);
@@ -203,7 +205,7 @@ impl Edge {
             let mut workers = TaskGroup::default();
             workers.spawn_finite("the sequencer", sequencer.run(shutdown.clone(), connected));
             workers.spawn_finite("the delivery of batches", senders.run(connect, shutdown));
-            let run = async {
+            let work = async {
                 tokio::select! {
                     ended = workers.join() => ended?,
                     () = closed.notified() => workers.stop().await?,
@@ -211,7 +213,7 @@ impl Edge {
                 messages.free_space().await;
                 Ok(())
             };
-            storage.supervise(run).await;
+            storage.supervise(work).await;
         })
     }
 

@@ -24,27 +24,30 @@ use tributary_proto::ShardId;
 /// The ids of the traces that exemplars lead to, by tenant.
 pub type ExemplarTraces = BTreeMap<Tenant, Vec<[u8; 16]>>;
 
-/// A function that sees to it that traces are kept. Its future ends when that is durable.
+/// A callback that makes trace sampling keep the traces of exemplars. Its future ends when that
+/// decision is durable.
 pub(crate) type KeepTraces = Box<dyn Fn(ExemplarTraces) -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenExemplars {
-    all: Vec<OpenExemplar>,
-    /// The index in `all`, by the owner of an exemplar and the end of its minute in milliseconds.
+    entries: Vec<OpenExemplar>,
+    /// The index in `entries`, by the owner of an exemplar and the end of its minute in
+    /// milliseconds.
     by_owner: HashMap<(GroupId, i64), u32>,
     /// A direct-mapped cache by the number of a group, which mostly saves the search in `by_owner`.
     cached: Vec<CachedExemplar>,
 }
 
-/// The exemplar that a group has in a minute.
+/// A cache entry that says where the exemplar of one group and minute is.
 #[derive(Clone, Copy, Debug, Default)]
 struct CachedExemplar {
     group: u32,
     /// The end of the minute, or 0 in an unused entry.
     minute_ms: i64,
-    /// The index in [`OpenExemplars::all`].
+    /// The index in [`OpenExemplars::entries`].
     at: u32,
-    /// The exemplar has at least this duration. Most spans are faster.
+    /// A lower bound of the exemplar's duration. Most spans are faster, and are skipped by this
+    /// value alone.
     duration_ns: u64,
 }
 
@@ -57,7 +60,7 @@ struct OpenExemplar {
     /// Whether a flush has taken a span of the owner in this minute.
     is_flushed: bool,
     is_proposed: bool,
-    /// Whether the next proposal has no bytes left for it.
+    /// True if the exemplar is left out of the next proposal, which has no bytes left for it.
     is_deferred: bool,
     /// Whether users see the exemplar. The exemplars of calls only tell which service has an
     /// address.
@@ -69,7 +72,7 @@ impl OpenExemplar {
         self.is_flushed && !self.is_proposed
     }
 
-    /// Whether the next proposal has it.
+    /// Whether the exemplar will be sent with the next proposal.
     fn is_due(&self) -> bool {
         self.is_new() && !self.is_deferred
     }
@@ -80,11 +83,11 @@ impl OpenExemplar {
 const MAX_EXEMPLARS: usize = 50_000;
 /// The number of entries in [`OpenExemplars::cached`], which then takes 192 KiB.
 const CACHED_GROUPS: usize = 8192;
-/// A proposal may have this many exemplars whatever the size of the batches, which is enough for a
-/// small site.
+/// The number of exemplars that a proposal may have whatever the size of the batches. It is enough
+/// for a small site.
 const MIN_PER_PROPOSAL: usize = 500;
-/// It may have one more for each so many bytes of batches. An exemplar takes about 55, so that is a
-/// quarter before compression.
+/// The bytes of batches that allow a proposal one more exemplar. An exemplar takes about 55 bytes,
+/// so exemplars add at most a quarter before compression.
 const BATCH_BYTES_PER_EXEMPLAR: usize = 220;
 
 impl OpenExemplars {
@@ -99,8 +102,10 @@ impl OpenExemplars {
         let mut left_out = 0;
         self.cached.resize(CACHED_GROUPS, CachedExemplar::default());
         let definitions = groups.read();
-        let of_cells = deltas.cells.iter().zip(exemplars);
-        for (cell, exemplar) in of_cells.filter(|(_, exemplar)| exemplar.duration_ns > 0) {
+        for (cell, exemplar) in deltas.cells.iter().zip(exemplars) {
+            if exemplar.duration_ns == 0 {
+                continue;
+            }
             let group = cell.number.0;
             let minute_ms = exemplar.minute_ms();
             let entry = group as usize % CACHED_GROUPS;
@@ -116,7 +121,7 @@ impl OpenExemplars {
                 left_out += 1;
                 continue;
             };
-            let open = &mut self.all[at as usize];
+            let open = &mut self.entries[at as usize];
             open.is_proposed &= *exemplar <= open.exemplar;
             open.exemplar = *exemplar.max(&open.exemplar);
             let duration_ns = open.exemplar.duration_ns;
@@ -125,16 +130,16 @@ impl OpenExemplars {
         left_out
     }
 
-    /// Returns the index of the exemplar that a group has in the minute of this one. `None` if it
-    /// has none, and the limit is reached.
+    /// Returns the index of the group's exemplar for the minute of `exemplar`, which is added if
+    /// there is none yet. Returns `None` if that would exceed the limit.
     fn find_or_add(&mut self, group: &Definition<'_>, exemplar: &Exemplar) -> Option<u32> {
         let owner = owner_of(group);
         match self.by_owner.entry((owner, exemplar.minute_ms())) {
             Entry::Occupied(known) => Some(*known.get()),
-            Entry::Vacant(_) if self.all.len() == MAX_EXEMPLARS => None,
+            Entry::Vacant(_) if self.entries.len() == MAX_EXEMPLARS => None,
             Entry::Vacant(new) => {
-                let at = *new.insert(self.all.len() as u32);
-                self.all.push(OpenExemplar {
+                let at = *new.insert(self.entries.len() as u32);
+                self.entries.push(OpenExemplar {
                     owner,
                     exemplar: *exemplar,
                     tenant_at: group.tenant_at,
@@ -151,19 +156,22 @@ impl OpenExemplars {
     /// Notes that a flush takes the spans that have been added so far, except for those that end in
     /// the time that stays open.
     pub(crate) fn begin_flush(&mut self, open_ms: Range<i64>) {
-        for open in &mut self.all {
+        for open in &mut self.entries {
             open.is_flushed |= !open_ms.contains(&open.exemplar.end_ms);
         }
     }
 
-    /// Keeps what exceeds its share of `batch_bytes` out of the next proposal. Returns how many are
-    /// dropped by that, since their minutes end by `over_ms`.
+    /// Defers the exemplars that exceed their share of `batch_bytes`, so that the next proposal
+    /// leaves them out. Returns how many are thereby dropped, because their minutes end by
+    /// `over_ms`.
     ///
-    /// Those minutes go first, and tenants take turns. Within a tenant, calls come before spans, and
-    /// slow spans before fast ones.
+    /// Exemplars of those minutes have priority, and tenants are served round-robin. Within a
+    /// tenant, calls come before spans, and slow spans before fast ones.
     pub(crate) fn defer_excess(&mut self, batch_bytes: usize, over_ms: i64) -> u64 {
-        let mut new = Vec::from_iter(self.all.iter_mut().filter(|open| open.is_new()));
-        new.iter_mut().for_each(|open| open.is_deferred = false);
+        let mut new: Vec<_> = self.entries.iter_mut().filter(|open| open.is_new()).collect();
+        for open in &mut new {
+            open.is_deferred = false;
+        }
         let allowed = MIN_PER_PROPOSAL + batch_bytes / BATCH_BYTES_PER_EXEMPLAR;
         if new.len() <= allowed {
             return 0;
@@ -171,7 +179,7 @@ impl OpenExemplars {
         let queue_of = |open: &OpenExemplar| (open.exemplar.minute_ms() > over_ms, open.tenant_at);
         new.sort_unstable_by_key(|open| (queue_of(open), open.is_shown, Reverse(open.exemplar)));
         let queues = new.chunk_by_mut(|a, b| queue_of(a) == queue_of(b));
-        let mut turns = Vec::from_iter(queues.flat_map(|queue| queue.iter_mut().enumerate()));
+        let mut turns: Vec<_> = queues.flat_map(|queue| queue.iter_mut().enumerate()).collect();
         turns.sort_by_key(|(turn, open)| (open.exemplar.minute_ms() > over_ms, *turn));
         let mut dropped = 0;
         for (_, open) in &mut turns[allowed..] {
@@ -185,15 +193,15 @@ impl OpenExemplars {
     pub(crate) fn new_traces(&self, groups: &GroupTable) -> ExemplarTraces {
         let mut traces = ExemplarTraces::new();
         let tenants = groups.read().tenants().to_vec();
-        for open in self.all.iter().filter(|open| open.is_shown && open.is_due()) {
+        for open in self.entries.iter().filter(|open| open.is_shown && open.is_due()) {
             traces
                 .entry(tenants[open.tenant_at as usize].clone())
                 .or_default()
                 .push(open.exemplar.ids.trace);
         }
-        for of_tenant in traces.values_mut() {
-            of_tenant.sort_unstable();
-            of_tenant.dedup();
+        for trace_ids in traces.values_mut() {
+            trace_ids.sort_unstable();
+            trace_ids.dedup();
         }
         traces
     }
@@ -206,27 +214,30 @@ impl OpenExemplars {
         shards: u16,
         groups: &GroupTable,
     ) -> BTreeMap<ShardId, Vec<u8>> {
-        if self.all.is_empty() {
+        if self.entries.is_empty() {
             return BTreeMap::new();
         }
         let tenants = groups.read().tenants().to_vec();
         let mut by_shard = BTreeMap::<ShardId, ExemplarsByGroup>::new();
-        for open in self.all.iter_mut().filter(|open| open.is_due()) {
+        for open in self.entries.iter_mut().filter(|open| open.is_due()) {
             open.is_proposed = true;
             let tenant = &tenants[open.tenant_at as usize];
-            let of_shard = by_shard.entry(ShardId(open.owner.shard(shards))).or_default();
-            let of_tenant = of_shard.entry(tenant.clone()).or_default();
-            of_tenant.entry(open.owner).or_default().add(open.exemplar);
+            let by_tenant = by_shard.entry(ShardId(open.owner.shard(shards))).or_default();
+            let by_group = by_tenant.entry(tenant.clone()).or_default();
+            by_group.entry(open.owner).or_default().add(open.exemplar);
         }
         self.remove_until(over_ms);
-        by_shard.into_iter().map(|(shard, of_shard)| (shard, encode_exemplars(&of_shard))).collect()
+        by_shard
+            .into_iter()
+            .map(|(shard, by_tenant)| (shard, encode_exemplars(&by_tenant)))
+            .collect()
     }
 
     fn remove_until(&mut self, over_ms: i64) {
-        let before = self.all.len();
-        self.all.retain(|open| open.exemplar.minute_ms() > over_ms || !open.is_flushed);
-        if self.all.len() < before {
-            let keys = self.all.iter().map(|open| (open.owner, open.exemplar.minute_ms()));
+        let before = self.entries.len();
+        self.entries.retain(|open| open.exemplar.minute_ms() > over_ms || !open.is_flushed);
+        if self.entries.len() < before {
+            let keys = self.entries.iter().map(|open| (open.owner, open.exemplar.minute_ms()));
             self.by_owner = keys.zip(0..).collect();
             self.cached.clear();
         }
@@ -301,7 +312,8 @@ mod tests {
                 let mut by_tenant = decode_exemplars(&payload).expect("reads");
                 for (id, exemplars) in by_tenant.remove(&Tenant::default()).expect("has some") {
                     assert_eq!(id.shard(2), shard.0);
-                    proposed.extend(exemplars.iter().map(|(_, one)| (id.0, one.duration_ns)));
+                    proposed
+                        .extend(exemplars.iter().map(|(_, exemplar)| (id.0, exemplar.duration_ns)));
                 }
             }
             proposed.sort_unstable();
@@ -312,7 +324,7 @@ mod tests {
         assert_eq!(proposed(&mut open, 10_000), [(0, 7), (1, 9), (3, 1)]);
         add(&mut open, &groups, &[(0, 6, 4), (3, 2, 4)]);
         assert_eq!(proposed(&mut open, 60_000), [(3, 2)]);
-        assert_eq!(open.all.len(), 1, "a minute is over");
+        assert_eq!(open.entries.len(), 1, "a minute is over");
     }
 
     #[test]
@@ -321,7 +333,7 @@ mod tests {
         let groups = groups(4);
         let proposed = |open: &mut OpenExemplars, over_ms| {
             let sent = decode_exemplars(&open.propose(over_ms, 1, &groups)[&ShardId(0)]).unwrap();
-            Vec::from_iter(sent[&Tenant::default()].keys().map(|id| id.0))
+            sent[&Tenant::default()].keys().map(|id| id.0).collect::<Vec<_>>()
         };
         add_unflushed(&mut open, &groups, &[(0, 5, 69_999), (1, 5, 70_000), (3, 5, 100_000)]);
         open.begin_flush(70_000..100_000);
@@ -351,21 +363,22 @@ mod tests {
         groups.intern(&tenant, encoded.iter().map(|(id, bytes)| (*id, &bytes[..])), |_, _| {});
         let mut open = OpenExemplars::default();
         add(&mut open, &groups, &[(0, 5, 0), (1, 7, 0)]);
-        assert_eq!(open.all.len(), 1, "they count once against the limit");
+        assert_eq!(open.entries.len(), 1, "they count once against the limit");
 
         let aggregate = members[0].aggregate().unwrap().id(&tenant);
         let payloads = open.propose(0, 64, &groups);
         assert_eq!(payloads.len(), 1);
         let sent = decode_exemplars(&payloads[&ShardId(aggregate.shard(64))]).unwrap();
-        let of_aggregate = sent[&tenant][&aggregate].iter().map(|(_, call)| call.duration_ns);
-        assert_eq!(Vec::from_iter(of_aggregate), [7]);
+        let durations_ns: Vec<_> =
+            sent[&tenant][&aggregate].iter().map(|(_, call)| call.duration_ns).collect();
+        assert_eq!(durations_ns, [7]);
     }
 
     #[test]
     fn exemplars_beyond_their_share_wait_and_the_fastest_are_dropped_with_their_minute() {
         let mut open = OpenExemplars::default();
         let groups = groups(1300);
-        let spans = Vec::from_iter((0..1300).map(|slot| (slot, u64::from(slot) + 1, 0)));
+        let spans: Vec<_> = (0..1300).map(|slot| (slot, u64::from(slot) + 1, 0)).collect();
         add(&mut open, &groups, &spans);
         let mut propose = |batch_bytes, over_ms| {
             let dropped = open.defer_excess(batch_bytes, over_ms);
@@ -384,21 +397,21 @@ mod tests {
         let groups = groups(same_entry + 1);
         add(&mut open, &groups, &[(0, 8, 0), (0, 9, 0), (0, 5, 0)]);
         add(&mut open, &groups, &[(same_entry, 5, 0), (0, 5, 60_000)]);
-        assert_eq!(open.all.len(), 3);
+        assert_eq!(open.entries.len(), 3);
         open.propose(120_000, 1, &groups);
         add(&mut open, &groups, &[(0, 5, 0)]);
-        assert_eq!(open.all.len(), 1, "a late span becomes an exemplar again");
+        assert_eq!(open.entries.len(), 1, "a late span becomes an exemplar again");
     }
 
     #[test]
     fn groups_beyond_the_limit_get_no_exemplar() {
-        let most = MAX_EXEMPLARS as u32;
+        let limit = MAX_EXEMPLARS as u32;
         let mut open = OpenExemplars::default();
-        let groups = groups(most + 2);
-        let spans: Vec<_> = (0..most + 2).map(|slot| (slot, 5, 0)).collect();
+        let groups = groups(limit + 2);
+        let spans: Vec<_> = (0..limit + 2).map(|slot| (slot, 5, 0)).collect();
         assert_eq!(add(&mut open, &groups, &spans), 2);
         assert_eq!(add(&mut open, &groups, &[(0, 6, 0)]), 0, "those that have one go on");
         open.propose(60_000, 1, &groups);
-        assert_eq!(add(&mut open, &groups, &[(most, 6, 0)]), 0, "there is capacity again");
+        assert_eq!(add(&mut open, &groups, &[(limit, 6, 0)]), 0, "there is capacity again");
     }
 }

@@ -9,15 +9,16 @@ use tributary_model::codec::Reader;
 use tributary_model::{Family, Feed, FeedKind, Field, Group, Labels, Naming, SampleRow};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable};
 
-/// After this time the feed replaces the one that the cores have, and begins again. So they forget
-/// a service one to two of these periods after its last span.
+/// The period after which the feed replaces the one that the cores have, and starts empty again. So
+/// the cores forget a service one to two periods after its last span.
 const PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// An unchanged feed is repeated after this time, in case the cluster was restored from a backup.
 const REPEAT_EVERY: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(crate) struct FeedTracker {
-    /// `None` in an edge that accepts no requests, and in the built-in edge of a core.
+    /// The feed and its reporting state. `None` in an edge that accepts no requests, and in the
+    /// built-in edge of a core.
     state: Mutex<Option<State>>,
     grown: Notify,
 }
@@ -36,7 +37,7 @@ struct State {
 
 pub(crate) struct FeedReport {
     pub(crate) encoded: Vec<u8>,
-    /// Whether the feed has all that the edge has sent in a whole period.
+    /// True if the feed covers a whole period, and so replaces the one that the cores have.
     pub(crate) is_replacement: bool,
     version: u64,
 }
@@ -50,10 +51,10 @@ impl FeedTracker {
     pub(crate) fn add_groups(&self, groups: &GroupTable) {
         let mut state = self.state.lock();
         let groups = groups.read();
-        let Some(state) = state.as_mut().filter(|state| state.next_group < groups.next_number())
-        else {
+        let Some(state) = state.as_mut() else { return };
+        if state.next_group >= groups.next_number() {
             return;
-        };
+        }
         let first = std::mem::replace(&mut state.next_group, groups.next_number());
         let naming = Naming::default();
         let slots = (0..groups.slots() as u32).map(GroupIndex);
@@ -66,7 +67,8 @@ impl FeedTracker {
                 _ => {}
             });
             let kind = if family == Ok(Family::Otlp) { FeedKind::Samples } else { FeedKind::Spans };
-            let labels = Vec::from_iter(labels.iter().map(|(name, value)| (name.as_str(), *value)));
+            let labels: Vec<_> =
+                labels.iter().map(|(name, value)| (name.as_str(), *value)).collect();
             if state.feed.add(group.tenant, kind, &labels) {
                 self.note_change(state);
             }
@@ -75,7 +77,10 @@ impl FeedTracker {
 
     pub(crate) fn add_series(&self, row: &SampleRow<'_>) {
         let mut state = self.state.lock();
-        let Some(state) = state.as_mut().filter(|_| !row.tenant.is_system()) else { return };
+        let Some(state) = state.as_mut() else { return };
+        if row.tenant.is_system() {
+            return;
+        }
         let mut labels = Vec::new();
         Labels::read(&mut Reader::new(row.labels), |name, value| labels.push((name, value)))
             .expect("the labels of a row were checked");
@@ -84,7 +89,8 @@ impl FeedTracker {
         }
     }
 
-    /// Returns `None` if the cores know all that they have to.
+    /// Returns the report of the feed that is due now, or `None` if the cores have recently
+    /// confirmed the current version.
     pub(crate) fn due_report(&self) -> Option<FeedReport> {
         let mut state = self.state.lock();
         let state = state.as_mut()?;
@@ -157,7 +163,7 @@ mod tests {
         let feed = Feed::decode(&report.encoded).unwrap();
         let series = feed.series(&Tenant::default(), FeedKind::Spans);
         let services = series.flat_map(|series| series.get(Feed::SERVICE).unwrap());
-        Some((Vec::from_iter(services.map(String::as_str)).join(" "), report.is_replacement))
+        Some((services.map(String::as_str).collect::<Vec<_>>().join(" "), report.is_replacement))
     }
 
     #[tokio::test(start_paused = true)]

@@ -54,7 +54,9 @@ pub fn otlp_metrics(request: &[u8]) {
         return;
     };
     let mut w = Writer::new();
-    samples.iter().for_each(|part| part.encode(&mut w));
+    for part in &samples {
+        part.encode(&mut w);
+    }
     deltas.encode(&mut w);
     let encoded = w.into_bytes();
     let mut r = Reader::new(&encoded);

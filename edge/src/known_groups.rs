@@ -10,9 +10,11 @@ use tributary_disk::Files;
 use tributary_otlp::GroupTable;
 use tributary_runtime::{Clock, DAY_MS, Shutdown};
 
-/// The least time between two saves. After a crash, the journal usually has the newer groups.
+/// The minimum time between two saves of the file. After a crash, the journal usually has the newer
+/// groups.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
-/// A large file is written less often: that of 250,000 groups every 40 seconds.
+/// The maximum average rate at which the file is written. So a large file is saved less often: one
+/// with 250,000 groups every 40 seconds.
 const BYTES_PER_SECOND: usize = 50_000;
 
 pub(crate) struct KnownGroupsFile {

@@ -182,7 +182,7 @@ metric_specs! {
 /// What a request adds to the edge's metrics, once its record is on disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RequestCounts {
-    /// Spans with a text that was cut to the maximum length.
+    /// The number of spans with a text that was truncated to the maximum length.
     pub(crate) shortened: u64,
     /// Spans that ended before they started.
     pub(crate) clamped: u64,
@@ -198,10 +198,10 @@ pub(crate) struct RequestCounts {
 }
 
 impl RequestCounts {
-    pub(crate) fn of(walked: &Walked) -> Self {
+    pub(crate) fn from_walked(walked: &Walked) -> Self {
         let Walked { shortened, clamped, overflowed, left_out, invalid_numbers, invalid, .. } =
             *walked;
-        let answer = TraceResponse::of(walked);
+        let answer = TraceResponse::from_walked(walked);
         RequestCounts { shortened, clamped, overflowed, left_out, invalid_numbers, invalid, answer }
     }
 }
@@ -225,7 +225,8 @@ impl JournalError {
 pub(crate) struct AckSeconds(pub(crate) Histogram);
 
 impl Default for AckSeconds {
-    /// The bounds tell a leadership transfer from an election, and an election from an outage.
+    /// Creates the histogram with bounds that distinguish a leadership transfer from an election,
+    /// and an election from an outage.
     fn default() -> Self {
         AckSeconds(Histogram::new(&[
             0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 10.0, 60.0,
@@ -239,12 +240,14 @@ impl Default for AckSeconds {
 pub(crate) struct UnackedSince(Mutex<BTreeMap<ShardId, i64>>);
 
 impl UnackedSince {
-    /// `ended_ms`: `None` if the batch does not state when its windows ended.
+    /// Records when the windows of a shard's first unacknowledged batch ended. If the batch does
+    /// not say (`ended_ms` is `None`), an earlier value stays, or `now_ms` is used.
     pub(crate) fn set(&self, shard: ShardId, ended_ms: Option<i64>, now_ms: i64) {
         let mut shards = self.0.lock();
-        match ended_ms {
-            Some(ended_ms) => drop(shards.insert(shard, ended_ms.min(now_ms))),
-            None => drop(shards.entry(shard).or_insert(now_ms)),
+        if let Some(ended_ms) = ended_ms {
+            shards.insert(shard, ended_ms.min(now_ms));
+        } else {
+            shards.entry(shard).or_insert(now_ms);
         }
     }
 

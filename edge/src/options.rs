@@ -36,8 +36,8 @@ pub struct Options {
     /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges
     /// its segments if there are many groups, since each segment defines them again.
     pub segment_bytes: u64,
-    /// If windows had to wait, they are flushed in parts of about this many bytes in memory for
-    /// each shard.
+    /// The approximate size of one part, in bytes of memory for each shard, when a backlog of
+    /// windows is flushed in parts.
     pub batch_bytes: usize,
     /// Memory for requests that wait for the journal, in bytes. Beyond it requests are rejected.
     pub queue_bytes: usize,
@@ -61,7 +61,8 @@ pub struct Options {
     pub memory_limits: MemoryLimits,
     /// The pods whose attributes are added to their spans, if the edge runs in Kubernetes.
     pub pods: Option<Arc<Pods>>,
-    /// It also gets all that is flushed, if the edge keeps a local copy.
+    /// The queue for the edge's local copy, which also gets everything that is flushed. `None` if
+    /// the edge keeps no local copy.
     pub copy_queue: Option<Arc<CopyQueue>>,
 }
 

@@ -53,12 +53,12 @@ pub struct TotalsCursor {
 pub struct TotalsPage {
     pub layouts: BTreeMap<LayoutId, Layout>,
     pub rows: Vec<GroupTotals>,
-    /// `None` after the last page.
+    /// The cursor for the next page, or `None` if this page is the last.
     pub next: Option<TotalsCursor>,
 }
 
-/// The totals of a group, by the layout that it was counted in. There is at least one, and none is
-/// empty. Their buckets are those of the classic histogram.
+/// The totals of one group, for each layout in which it was counted. `by_layout` has at least one
+/// entry, and none is empty. The buckets are those of the classic histogram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupTotals {
     pub id: GroupId,
@@ -146,14 +146,12 @@ struct TotalsReader<'a> {
 
 impl<'a> TotalsReader<'a> {
     fn new(state: &'a JournalState, groups: &'a GroupTable, producer: Option<ProducerId>) -> Self {
-        let classic =
-            |(id, layout): (&LayoutId, &Layout)| (*id, layout.classic_buckets(layout.bounds_ns()));
-        TotalsReader {
-            state,
-            groups,
-            producer,
-            classic_buckets: state.layouts().iter().map(classic).collect(),
-        }
+        let classic_buckets = state
+            .layouts()
+            .iter()
+            .map(|(id, layout)| (*id, layout.classic_buckets(layout.bounds_ns())))
+            .collect();
+        TotalsReader { state, groups, producer, classic_buckets }
     }
 
     fn page(&self, tenant: &Tenant, from: Option<TotalsCursor>) -> EncodedPage {
@@ -182,21 +180,26 @@ impl<'a> TotalsReader<'a> {
         EncodedPage { layouts: self.state.layouts().clone(), rows: rows.collect(), next: None }
     }
 
-    fn row(&self, tenant: &Tenant, slot: GroupIndex, of: &Definition<'_>) -> Option<EncodedRow> {
-        if of.tenant != tenant {
+    fn row(
+        &self,
+        tenant: &Tenant,
+        slot: GroupIndex,
+        definition: &Definition<'_>,
+    ) -> Option<EncodedRow> {
+        if definition.tenant != tenant {
             return None;
         }
         let (flushed, open) = self.state.totals(self.producer?)?;
-        let total = |(id, classic): &(LayoutId, Vec<u16>)| {
-            Some((*id, flushed.of(slot, *id, classic, open)?))
-        };
-        let by_layout = self.classic_buckets.iter().filter_map(total);
-        let by_layout: Vec<_> = by_layout.collect();
-        (!by_layout.is_empty()).then(|| EncodedRow {
-            id: of.id,
-            encoded: of.encoded.into(),
-            by_layout,
-        })
+        let mut by_layout = Vec::new();
+        for (id, classic) in &self.classic_buckets {
+            if let Some(total) = flushed.of(slot, *id, classic, open) {
+                by_layout.push((*id, total));
+            }
+        }
+        if by_layout.is_empty() {
+            return None;
+        }
+        Some(EncodedRow { id: definition.id, encoded: definition.encoded.into(), by_layout })
     }
 }
 

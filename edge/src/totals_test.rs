@@ -105,11 +105,11 @@ fn names(numbers: std::ops::Range<usize>) -> Vec<String> {
 fn each_group_is_shown_once_with_flushed_and_open_windows() {
     let mut world = World::new();
     let tenant = Tenant::default();
-    let all = names(0..1300);
-    world.count(&tenant, &all, 10);
+    let all_names = names(0..1300);
+    world.count(&tenant, &all_names, 10);
     world.flush(10);
-    world.count(&tenant, &all[..700], 20);
-    world.count(&tenant, &all[..100], 30);
+    world.count(&tenant, &all_names[..700], 20);
+    world.count(&tenant, &all_names[..100], 30);
     let mut pages = 1;
     let found = world.walk(|_| pages += 1);
     let expected = (0..1300).map(|n| match n {
@@ -117,7 +117,7 @@ fn each_group_is_shown_once_with_flushed_and_open_windows() {
         100..700 => 2,
         _ => 1,
     });
-    assert_eq!(found, all.iter().cloned().zip(expected).collect::<Vec<_>>());
+    assert_eq!(found, all_names.iter().cloned().zip(expected).collect::<Vec<_>>());
     assert_eq!(pages, 3);
 }
 
@@ -142,13 +142,13 @@ fn groups_that_are_added_between_pages_are_left_to_the_next_scan() {
 fn a_group_index_that_is_reused_between_pages_shows_no_group_twice() {
     let mut world = World::new();
     let tenant = Tenant::default();
-    let all = names(0..1200);
-    world.count(&tenant, &all, 10);
+    let all_names = names(0..1200);
+    world.count(&tenant, &all_names, 10);
     world.flush(10);
     // The second half stays active. The first half is removed between two pages, and returns at
     // once with other indexes, before and after the cursor.
     world.state.set_running_time(Duration::from_secs(90));
-    world.count(&tenant, &all[600..], 100);
+    world.count(&tenant, &all_names[600..], 100);
     world.flush(100);
     let mut done = false;
     let found = world.walk(|world| {
@@ -156,14 +156,14 @@ fn a_group_index_that_is_reused_between_pages_shows_no_group_twice() {
             assert_eq!(world.state.retire(Duration::from_secs(60)), 600);
             // The indexes are only reused after the next call.
             assert_eq!(world.state.retire(Duration::from_secs(60)), 0);
-            world.count(&tenant, &all[..600], 110);
+            world.count(&tenant, &all_names[..600], 110);
         }
     });
     let mut shown: Vec<_> = found.iter().map(|(name, _)| name.clone()).collect();
     shown.sort();
     shown.dedup();
     assert_eq!(shown.len(), found.len(), "a group is shown twice");
-    for name in &all[600..] {
+    for name in &all_names[600..] {
         assert!(found.contains(&(name.clone(), 2)), "{name} existed all the time");
     }
     assert!(done && found.len() < 1200);

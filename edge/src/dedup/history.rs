@@ -60,7 +60,7 @@ impl History {
         self.entries.len()
     }
 
-    /// The number of the next entry.
+    /// The index that the next added entry will get.
     pub(super) fn end(&self) -> HistoryIndex {
         HistoryIndex(self.entries.kept().end)
     }
@@ -72,13 +72,13 @@ impl History {
 
     /// The entry with this fingerprint; the newest one if there are several.
     pub(super) fn find(&self, fingerprint: Fingerprint) -> Option<CompletedRequest> {
-        let mut at = self.heads.get(self.bucket(fingerprint));
-        while let Some(number) = self.number(at) {
+        let mut link = self.heads.get(self.bucket(fingerprint));
+        while let Some(number) = self.number(link) {
             let entry = self.entries.get(number);
             if entry.fingerprint == fingerprint.0 {
                 return Some(self.unpack(&entry));
             }
-            at = entry.older;
+            link = entry.older;
         }
         None
     }
@@ -115,7 +115,7 @@ impl History {
         Some(Uptime(entry.uptime))
     }
 
-    /// Memory on the heap, in bytes.
+    /// The heap memory of the entries and the hash index, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.entries.bytes() + self.heads.bytes() + self.large.bytes()
     }
@@ -127,7 +127,7 @@ impl History {
         self.entries.bytes_to_push() + large
     }
 
-    /// Number of buckets. With fewer buckets than entries, chains get long.
+    /// The number of hash buckets. With fewer buckets than entries, chains get long.
     pub(super) fn buckets(&self) -> u64 {
         self.heads.len()
     }
@@ -137,7 +137,7 @@ impl History {
         self.heads.bytes_to_push()
     }
 
-    /// Adds a bucket, and moves to it its part of the chain that it splits.
+    /// Adds a hash bucket by splitting the chain of an existing bucket between the two.
     pub(super) fn add_bucket(&mut self) {
         let new = self.heads.push(Link::NONE);
         let half = (new + 1).next_power_of_two() / 2;
@@ -156,7 +156,7 @@ impl History {
         }
     }
 
-    /// Removes the oldest entry, which is the last one of its chain.
+    /// Removes the oldest entry from its hash chain, in which it is the last.
     fn unlink_last(&mut self, oldest: u64) {
         let bucket = self.bucket(Fingerprint(self.entries.get(oldest).fingerprint));
         let mut before = None;
@@ -168,7 +168,8 @@ impl History {
         *self.link_behind(bucket, before) = Link::NONE;
     }
 
-    /// The link in the given entry, or the bucket's own link if there is none.
+    /// The link that follows `entry` in a bucket's chain, or the head of the chain if `entry` is
+    /// `None`.
     fn link_behind(&mut self, bucket: u64, entry: Option<u64>) -> &mut Link {
         match entry {
             Some(number) => &mut self.entries.get_mut(number).older,
@@ -188,7 +189,8 @@ impl History {
         Fingerprint(fingerprint).hash_with(self.key)
     }
 
-    /// The full number of the linked entry.
+    /// The full sequence number of the entry that a link points to, or `None` at the end of a
+    /// chain.
     fn number(&self, link: Link) -> Option<u64> {
         let first = self.entries.kept().start;
         let ahead = link.0.wrapping_sub(first as u32) & Link::BITS;
@@ -215,10 +217,11 @@ impl Link {
     }
 }
 
-/// Size in bytes of an entry and its bucket.
+/// The size of one history entry and its hash bucket, in bytes.
 pub(super) const ENTRY_BYTES: usize = size_of::<HistoryEntry>() + size_of::<Link>();
 
-/// Upper bound of the memory limit, in bytes: links can only distinguish this many entries.
+/// The highest memory limit that a history supports, in bytes. Its 31-bit links cannot address more
+/// entries.
 pub(super) const MAX_BYTES: usize = Link::BITS as usize * size_of::<HistoryEntry>();
 
 impl PackedResponse {

@@ -101,14 +101,14 @@ proptest! {
 #[test]
 fn only_large_answers_take_more_than_an_entry() {
     assert_eq!((size_of::<HistoryEntry>(), size_of::<Link>()), (36, 4));
-    let most = (1 << 21) - 1;
-    let packed = TraceResponse { accepted: most, late: most, future: most };
+    let max = (1 << 21) - 1;
+    let packed = TraceResponse { accepted: max, late: max, future: max };
     assert!(
         PackedResponse::counts(packed).is_some_and(|packed| packed.as_counts() == packed_back())
     );
-    assert_eq!(PackedResponse::counts(TraceResponse { accepted: most + 1, ..packed }), None);
-    assert_eq!(PackedResponse::counts(TraceResponse { late: most + 1, ..packed }), None);
-    assert_eq!(PackedResponse::counts(TraceResponse { future: most + 1, ..packed }), None);
+    assert_eq!(PackedResponse::counts(TraceResponse { accepted: max + 1, ..packed }), None);
+    assert_eq!(PackedResponse::counts(TraceResponse { late: max + 1, ..packed }), None);
+    assert_eq!(PackedResponse::counts(TraceResponse { future: max + 1, ..packed }), None);
 
     fn packed_back() -> TraceResponse {
         TraceResponse { accepted: 2_097_151, late: 2_097_151, future: 2_097_151 }

@@ -25,14 +25,14 @@ use super::{CompletedRequest, Dedup, Fingerprint, Uptime};
 use crate::input::answer::TraceResponse;
 
 const PRODUCTION_SEGMENT_BYTES: u64 = 4 << 20;
-/// Size of a segment in bytes. It is small in the simulator, so that segments are deleted during a
-/// run.
+/// The size of a segment of the fingerprint log, in bytes. It is small in the simulator, so that
+/// segments are deleted during a simulation.
 const SEGMENT_BYTES: u64 = if cfg!(madsim) { 512 } else { PRODUCTION_SEGMENT_BYTES };
 const RECORD_BYTES: usize = 64 << 10;
 /// Maximum number of records in one sync. They fit into a segment, so that segments stay small.
 const BATCH_RECORDS: usize = 32;
 
-/// An entry consists of a fingerprint and four varints.
+/// The smallest encoded size of an entry, in bytes: a fingerprint and four varints.
 const MIN_ENTRY_BYTES: u64 = 16 + 4;
 const MAX_ENTRY_BYTES: usize = 16 + 4 * 10;
 const RECORD_ENTRIES: usize = 1024;
@@ -56,8 +56,8 @@ pub(crate) enum FingerprintLogError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LoadSummary {
     pub(crate) entries: u64,
-    /// Number of lost records, of up to [`RECORD_ENTRIES`] entries each. Repeats of their requests
-    /// count again.
+    /// The number of lost records, each with up to [`RECORD_ENTRIES`] entries. Retries of their
+    /// requests are counted again.
     pub(crate) damaged_records: u64,
     pub(crate) damaged_bytes: u64,
 }
@@ -107,7 +107,7 @@ impl FingerprintLog {
         while let Some((at, bytes)) = reader.next().await? {
             match decode(&bytes) {
                 Ok(entries) => {
-                    self.newest.push_back((at, newest_of(&entries)));
+                    self.newest.push_back((at, newest_uptime(&entries)));
                     loaded.entries += entries.len() as u64;
                     take(entries);
                 }
@@ -132,7 +132,7 @@ impl FingerprintLog {
             let records = batch.chunks(RECORD_ENTRIES);
             let written = self.log.append(records.clone().map(encode).collect()).await?;
             let indexes = (written.start.0..).map(Index);
-            self.newest.extend(indexes.zip(records.map(newest_of)));
+            self.newest.extend(indexes.zip(records.map(newest_uptime)));
         }
         Ok(())
     }
@@ -152,7 +152,7 @@ impl FingerprintLog {
     }
 }
 
-fn newest_of(entries: &[CompletedRequest]) -> Uptime {
+fn newest_uptime(entries: &[CompletedRequest]) -> Uptime {
     entries.iter().map(|entry| entry.uptime).max().unwrap_or_default()
 }
 

@@ -236,8 +236,8 @@ async fn history(seed: u64) {
         for _ in 0..rng.gen_range(0..20) {
             if rng.gen_bool(0.2) {
                 use Operation::{Append, Name, Open, Sync, SyncDir, Truncate};
-                let all = [Append, Sync, Truncate, SyncDir, Open, Name];
-                let on = all[rng.gen_range(0..all.len())];
+                let operations = [Append, Sync, Truncate, SyncDir, Open, Name];
+                let on = operations[rng.gen_range(0..operations.len())];
                 disk.fail(Fault {
                     times: rng.gen_range(1..4),
                     ..Fault::nth(on, rng.gen_range(0..3))
@@ -278,9 +278,13 @@ async fn a_repeat_after_the_journal_was_trimmed_and_a_crash_is_known() {
         Registration::New(registered) => registered.complete(entry(n).uptime, entry(n).answer),
         other => panic!("{n} is not new: {other:?}"),
     };
-    (0..500).for_each(count);
+    for n in 0..500 {
+        count(n);
+    }
     let trimmed_to = dedup.end();
-    (500..700).for_each(count);
+    for n in 500..700 {
+        count(n);
+    }
     log.append(&dedup.entries(crate::dedup::HistoryIndex(0)..trimmed_to)).await.unwrap();
     log.trim(dedup.oldest()).await.unwrap();
     disk.crash(3);

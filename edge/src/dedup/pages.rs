@@ -11,7 +11,7 @@ const PAGE_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub(super) struct PagedQueue<T> {
     pages: VecDeque<Vec<T>>,
-    /// The number of the first page's first item, which may be removed already.
+    /// The number of the first item in the first page. That item may have been removed already.
     base: u64,
     kept: Range<u64>,
 }
@@ -39,19 +39,19 @@ impl<T: Copy> PagedQueue<T> {
     }
 
     pub(super) fn get(&self, number: u64) -> T {
-        let (page, at) = self.place(number);
+        let (page, at) = self.position(number);
         self.pages[page][at]
     }
 
     pub(super) fn get_mut(&mut self, number: u64) -> &mut T {
-        let (page, at) = self.place(number);
+        let (page, at) = self.position(number);
         &mut self.pages[page][at]
     }
 
     /// Adds an item and returns its number.
     pub(super) fn push(&mut self, item: T) -> u64 {
-        if self.is_page_due() {
-            self.pages.reserve_exact(self.list_due());
+        if self.needs_new_page() {
+            self.pages.reserve_exact(self.page_list_growth());
             self.pages.push_back(Vec::with_capacity(Self::PAGE_ITEMS));
         }
         self.pages.back_mut().expect("a page was added if the last one was full").push(item);
@@ -70,15 +70,15 @@ impl<T: Copy> PagedQueue<T> {
         Some(item)
     }
 
-    /// Memory on the heap, in bytes.
+    /// The heap memory of the queue, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.pages.len() * Self::page_bytes() + self.pages.capacity() * size_of::<Vec<T>>()
     }
 
     /// Returns the number of bytes that the next `push` will allocate.
     pub(super) fn bytes_to_push(&self) -> usize {
-        if self.is_page_due() {
-            Self::page_bytes() + self.list_due() * size_of::<Vec<T>>()
+        if self.needs_new_page() {
+            Self::page_bytes() + self.page_list_growth() * size_of::<Vec<T>>()
         } else {
             0
         }
@@ -88,18 +88,19 @@ impl<T: Copy> PagedQueue<T> {
         Self::PAGE_ITEMS * size_of::<T>()
     }
 
-    /// By how many elements the list of pages grows with the next page: by none, or to twice its
-    /// capacity.
-    fn list_due(&self) -> usize {
-        let places = self.pages.capacity();
-        if self.pages.len() < places { 0 } else { places.max(4) }
+    /// The number of elements by which the list of pages must grow for the next page: none if it
+    /// has spare capacity, otherwise enough to double it.
+    fn page_list_growth(&self) -> usize {
+        let capacity = self.pages.capacity();
+        if self.pages.len() < capacity { 0 } else { capacity.max(4) }
     }
 
-    fn is_page_due(&self) -> bool {
+    fn needs_new_page(&self) -> bool {
         self.pages.back().is_none_or(|page| page.len() == Self::PAGE_ITEMS)
     }
 
-    fn place(&self, number: u64) -> (usize, usize) {
+    /// The page of the item with this number, and the item's offset in that page.
+    fn position(&self, number: u64) -> (usize, usize) {
         debug_assert!(self.kept.contains(&number), "{number} is not in {:?}", self.kept);
         let at = (number - self.base) as usize;
         (at / Self::PAGE_ITEMS, at % Self::PAGE_ITEMS)

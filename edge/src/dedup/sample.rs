@@ -9,10 +9,11 @@ use tributary_proto::link::SampledRequests;
 
 use super::Fingerprint;
 
-/// The choice depends only on the fingerprint, so all edges sample the same requests.
+/// One in this many requests is sampled. The choice depends only on the fingerprint, so all edges
+/// sample the same requests.
 const ONE_IN: u128 = 256;
-/// The most fingerprints of one tenant between two reports. Further ones are left out.
-const MAX_OF_TENANT: usize = SampledRequests::MAX_FINGERPRINTS / 4;
+/// The maximum number of fingerprints that are sampled for one tenant between two reports.
+const MAX_PER_TENANT: usize = SampledRequests::MAX_FINGERPRINTS / 4;
 
 #[derive(Debug, Default)]
 pub struct FingerprintSample(Mutex<BTreeMap<Tenant, Vec<u64>>>);
@@ -24,20 +25,22 @@ impl FingerprintSample {
         }
         let mut by_tenant = self.0.lock();
         if by_tenant.values().map(Vec::len).sum::<usize>() < SampledRequests::MAX_FINGERPRINTS {
-            let of_tenant = by_tenant.entry(tenant.clone()).or_default();
-            if of_tenant.len() < MAX_OF_TENANT {
-                of_tenant.push((hash >> 64) as u64);
+            let fingerprints = by_tenant.entry(tenant.clone()).or_default();
+            if fingerprints.len() < MAX_PER_TENANT {
+                fingerprints.push((hash >> 64) as u64);
             }
         }
     }
 
-    /// Returns the fingerprints since the last call.
+    /// Removes and returns the fingerprints that were sampled since the last call, by tenant.
     pub fn take(&self) -> Vec<SampledRequests> {
-        let of_tenant = |(tenant, fingerprints): (Tenant, _)| SampledRequests {
-            tenant: tenant.as_str().to_owned(),
-            fingerprints,
-            edge: String::new(),
-        };
-        std::mem::take(&mut *self.0.lock()).into_iter().map(of_tenant).collect()
+        std::mem::take(&mut *self.0.lock())
+            .into_iter()
+            .map(|(tenant, fingerprints)| SampledRequests {
+                tenant: tenant.as_str().to_owned(),
+                fingerprints,
+                edge: String::new(),
+            })
+            .collect()
     }
 }

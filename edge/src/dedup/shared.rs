@@ -45,7 +45,8 @@ pub(crate) enum Registration {
     Known(TraceResponse),
 }
 
-/// A registered fingerprint. It accompanies its request until that is on disk.
+/// The registration of a request's fingerprint, which the request holds until it is on disk.
+/// Dropping it cancels the registration.
 #[must_use = "dropping it cancels the registration"]
 pub(crate) struct RegistrationGuard {
     dedup: Dedup,
@@ -61,7 +62,8 @@ struct DedupState {
 }
 
 impl Dedup {
-    /// `key` must be random and unknown to clients.
+    /// Creates an empty dedup table. `key` seeds its hash function, and must be random and unknown
+    /// to clients.
     pub(crate) fn new(options: Options, key: u64) -> Self {
         let table = DedupTable::new(options, key);
         let shared = DedupState { table, waiters: HashMap::new(), waiting: 0 };
@@ -93,7 +95,9 @@ impl Dedup {
             return;
         }
         let mut shared = self.shared.lock();
-        recorded.iter().for_each(|entry| shared.table.remember(*entry));
+        for entry in recorded {
+            shared.table.remember(*entry);
+        }
     }
 
     /// The highest uptime seen so far. After a replay, the running time continues from it.
@@ -101,25 +105,26 @@ impl Dedup {
         self.shared.lock().table.latest()
     }
 
-    /// The uptime of the oldest entry. The log need not keep older ones.
+    /// The uptime of the oldest remembered request. The fingerprint log need not keep older
+    /// entries.
     pub(crate) fn oldest(&self) -> Uptime {
         self.shared.lock().table.oldest()
     }
 
-    /// The index of the next completed request. If it is noted with a journal record, all requests
-    /// before that record have a lower index.
+    /// The history index that the next completed request will get. If it is read when a journal
+    /// record is written, all requests before that record have a lower index.
     pub(crate) fn end(&self) -> HistoryIndex {
         self.shared.lock().table.end()
     }
 
-    /// The entries of this range that still exist. Callers limit the range, since all entries are
-    /// copied.
+    /// Copies the entries of this range that have not been removed yet. Callers must keep the range
+    /// small.
     pub(crate) fn entries(&self, range: Range<HistoryIndex>) -> Vec<CompletedRequest> {
         self.shared.lock().table.entries(range).collect()
     }
 
-    /// This lets entries expire too, so that requests which are rejected for lack of capacity free
-    /// some.
+    /// Returns how full the dedup table is. The call also removes expired entries, so that capacity
+    /// is freed even while all requests are rejected for lack of it.
     pub(crate) fn occupancy(&self, now: Uptime) -> Occupancy {
         self.shared.lock().table.occupancy(now)
     }
@@ -138,7 +143,7 @@ impl Dedup {
         self.shared.lock().table.bytes()
     }
 
-    /// Number of responses that were evicted before they expired.
+    /// The number of responses that were evicted before they expired.
     pub(crate) fn evicted(&self) -> u64 {
         self.shared.lock().table.evicted()
     }

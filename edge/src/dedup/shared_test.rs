@@ -212,8 +212,9 @@ async fn retries_over_many_connections_count_each_body_once() {
             }
         });
     }
-    let all = tokio::time::timeout(Duration::from_secs(60), clients.join_all());
-    all.await.expect("no client waits forever");
+    tokio::time::timeout(Duration::from_secs(60), clients.join_all())
+        .await
+        .expect("no client waits forever");
     let mut counted = std::mem::take(&mut *counted.lock());
     counted.sort_unstable();
     assert_eq!(counted, (0..BODIES).collect::<Vec<_>>());

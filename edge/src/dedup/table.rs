@@ -74,7 +74,8 @@ pub(crate) struct DedupTable {
 }
 
 impl DedupTable {
-    /// `key` must be random and unknown to clients.
+    /// Creates an empty table. `key` seeds its hash function, and must be random and unknown to
+    /// clients.
     pub(crate) fn new(options: Options, key: u64) -> Self {
         let limit_bytes = options.limit_bytes.min(MAX_BYTES);
         DedupTable {
@@ -177,7 +178,7 @@ impl DedupTable {
         self.in_flight.len()
     }
 
-    /// Memory on the heap, in bytes.
+    /// The heap memory of the table, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.history.bytes() + self.in_flight.allocation_size()
     }
@@ -197,7 +198,7 @@ impl DedupTable {
         self.history.oldest().unwrap_or(self.latest)
     }
 
-    /// The index of the next entry.
+    /// The history index that the next added entry will get.
     pub(crate) fn end(&self) -> HistoryIndex {
         self.history.end()
     }

@@ -156,8 +156,9 @@ proptest! {
         let cut = cut.index(counted.len());
         let overlap = overlap.index(cut + 1);
         let mut after = DedupTable::new(LARGE, KEY);
-        counted[..cut].iter().for_each(|entry| after.remember(*entry));
-        counted[overlap..].iter().for_each(|entry| after.remember(*entry));
+            for entry in counted[..cut].iter().chain(&counted[overlap..]) {
+                after.remember(*entry);
+            }
         for fingerprint in 0..40 {
             let seen = after.lookup_or_register(Fingerprint(fingerprint), Uptime(now));
             prop_assert_eq!(seen, before.lookup_or_register(Fingerprint(fingerprint), Uptime(now)));
@@ -241,8 +242,9 @@ fn kept_boundary(table: &DedupTable) -> u64 {
 fn beyond_the_limit_the_oldest_are_evicted_and_counted() {
     for limit_bytes in (50_000..250_000).step_by(7_000) {
         let mut table = DedupTable::new(Options { limit_bytes, ..LARGE }, KEY);
-        let most = |table: &DedupTable| assert!(table.bytes() <= limit_bytes, "{}", table.bytes());
-        flood(&mut table, 7_000, most);
+        let check_limit =
+            |table: &DedupTable| assert!(table.bytes() <= limit_bytes, "{}", table.bytes());
+        flood(&mut table, 7_000, check_limit);
         let kept = table.len() as usize;
         assert!(kept * 40 + (48 << 10) > limit_bytes, "{kept} of {limit_bytes} bytes");
         assert_eq!(table.evicted() + table.len(), 7_000, "none had expired");
@@ -289,9 +291,9 @@ fn expired_entries_that_are_still_in_memory_do_not_count_as_evicted() {
 #[test]
 fn with_a_limit_of_zero_a_page_of_entries_is_kept() {
     let mut table = DedupTable::new(Options { limit_bytes: 0, ..LARGE }, KEY);
-    let most =
+    let check_limit =
         |table: &DedupTable| assert!(table.bytes() <= BARE + (17 << 10), "{}", table.bytes());
-    flood(&mut table, 3_000, most);
+    flood(&mut table, 3_000, check_limit);
     assert!(table.evicted() > 2_000);
 }
 
@@ -332,9 +334,13 @@ fn large_answers_count_against_the_limit() {
 fn an_index_range_selects_the_entries_between_two_moments() {
     let mut table = DedupTable::new(LARGE, KEY);
     let entries: Vec<_> = (0..10).map(|n| remembered(n, n as u64 * 10, 1)).collect();
-    entries[..4].iter().for_each(|entry| table.remember(*entry));
+    for entry in &entries[..4] {
+        table.remember(*entry);
+    }
     let between = table.end();
-    entries[4..].iter().for_each(|entry| table.remember(*entry));
+    for entry in &entries[4..] {
+        table.remember(*entry);
+    }
     let in_range = |table: &DedupTable, range| table.entries(range).collect::<Vec<_>>();
     assert_eq!(in_range(&table, HistoryIndex(0)..between), entries[..4]);
     assert_eq!(in_range(&table, between..table.end()), entries[4..]);

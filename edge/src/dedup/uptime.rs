@@ -20,7 +20,8 @@ impl Uptime {
     }
 }
 
-/// The clock of the current process's uptime.
+/// A clock that tells the edge's [`Uptime`]: that of earlier processes plus the time for which this
+/// one has run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunningTime {
     at_start: Uptime,
@@ -28,7 +29,7 @@ pub(crate) struct RunningTime {
 }
 
 impl RunningTime {
-    /// `latest` is the highest uptime that earlier processes recorded.
+    /// Starts the clock at `latest`, the highest uptime that earlier processes recorded.
     pub(crate) fn resume_from(latest: Uptime) -> Self {
         RunningTime { at_start: latest, started: Instant::now() }
     }

@@ -5,14 +5,17 @@ use std::collections::VecDeque;
 use tributary_proto::link::ShardProgress;
 use tributary_wal::Index;
 
-/// The most marks for one shard. While the backup lags further, the newest mark moves on instead.
+/// The maximum number of marks for one shard. If the backup lags further, each new mark replaces
+/// the newest one.
 const MAX_MARKS: usize = 64;
 
-/// Relates the outbox's stream for a shard to the shard's log, within one timeline.
+/// Maps positions in the outbox's stream for a shard to positions in the shard's Raft log, within
+/// one timeline. That tells which messages the backup has.
 #[derive(Debug, Default)]
 pub(crate) struct BackupMarks(VecDeque<Mark>);
 
-/// The messages before `next` are among the first `entries` of the shard's log.
+/// A record that the outbox messages before `next` are among the first `entries` of the shard's
+/// log.
 #[derive(Debug)]
 struct Mark {
     next: Index,
@@ -20,8 +23,8 @@ struct Mark {
 }
 
 impl BackupMarks {
-    /// Takes note that the shard had the messages before `next` at `progress`. Returns the index
-    /// before which the backup has all messages, if that has changed.
+    /// Records that the shard had all messages before `next` when it reported `progress`. Returns
+    /// the index before which the backup has all messages, if that has changed.
     pub(crate) fn note(&mut self, next: Index, progress: ShardProgress) -> Option<Index> {
         if self.0.back().is_none_or(|last| last.next < next) {
             self.0.truncate(MAX_MARKS - 1);
@@ -54,7 +57,9 @@ mod tests {
     #[test]
     fn a_long_lag_takes_bounded_memory_and_releases_nothing_early() {
         let mut marks = BackupMarks::default();
-        (1..=1000).for_each(|next| assert_eq!(marks.note(Index(next), at(next, Some(0))), None));
+        for next in 1..=1000 {
+            assert_eq!(marks.note(Index(next), at(next, Some(0))), None);
+        }
         assert_eq!(marks.0.len(), MAX_MARKS);
         assert_eq!(marks.note(Index(1000), at(1001, Some(999))), Some(Index(63)));
         assert_eq!(marks.note(Index(1000), at(1002, Some(1000))), Some(Index(1000)));

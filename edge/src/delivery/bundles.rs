@@ -4,8 +4,8 @@
 //! others join within a few milliseconds. A core responds when all shards of a bundle have, so
 //! messages that take longer travel in bundles of their own.
 //!
-//! From format level 2 on, a bundle is packed and compressed, and a shard may have a run of
-//! consecutive batches in it (decision 0108).
+//! From format level 2 on, a bundle is packed and compressed, and may have several consecutive
+//! batches for one shard (decision 0108).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,21 +22,24 @@ use tributary_wal::message::{MAX_BUNDLE_BYTES, encode_bundle, encode_message};
 use tributary_wal::packed_bundle::{MAX_PACKED_MESSAGES, pack_bundle};
 
 use crate::delivery::joined_cluster::JoinedCluster;
-use crate::delivery::outbox::MAX_RUN_MESSAGES;
+use crate::delivery::outbox::MAX_MESSAGES_PER_SEND;
 
-/// The longest time for which a bundle stays open.
+/// The longest time for which a bundle waits for the messages of further shards.
 const GATHER_TIME: Duration = Duration::from_millis(10);
-/// The most bytes of one shard in a bundle. A larger message gains nothing from a bundle.
+/// The maximum payload of one shard in a bundle, in bytes. A larger message gains nothing from a
+/// bundle.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = MAX_BUNDLE_BYTES / 8;
 
 pub(crate) struct Bundles {
     link: Arc<Link>,
-    /// Each shard is in one bundle at most, since its sender waits for the response.
+    /// The bundles that still accept messages. Each shard is in at most one, since its sender waits
+    /// for the response.
     open: Mutex<BTreeMap<(Lane, Form), Arc<Bundle>>>,
-    /// The shards whose last response was slow, or no acknowledgement.
+    /// The shards whose last response was slow, or was not an acknowledgement.
     failing: Mutex<BTreeSet<ShardId>>,
 }
 
+/// How the messages of a bundle are encoded on the link.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Form {
     /// Each shard has one message, as a record of its own.
@@ -44,22 +47,25 @@ pub(crate) enum Form {
     Packed,
 }
 
+/// The class of a bundle. Messages that take longer have their own lane, so that they do not delay
+/// the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Lane {
     Data,
-    /// A core lets watermarks wait longer for others than batches.
+    /// Bundles of watermarks only. A core holds watermarks back longer than batches, to combine
+    /// them.
     Watermarks,
     Failing,
 }
 
 #[derive(Default)]
 struct Bundle {
-    runs: Mutex<Vec<Run>>,
+    parts: Mutex<Vec<BundlePart>>,
     filled: Notify,
 }
 
-/// The messages for one shard.
-struct Run {
+/// The messages for one shard in a bundle, and the channel for the shard's responses.
+struct BundlePart {
     shard: ShardId,
     messages: Vec<ProducerMessage>,
     payload_bytes: usize,
@@ -86,7 +92,7 @@ impl Bundles {
         };
         let (answers, answered) = oneshot::channel();
         let payload_bytes = messages.iter().map(ProducerMessage::payload_bytes).sum();
-        self.add(cluster, lane, form, Run { shard, messages, payload_bytes, answers });
+        self.add(cluster, lane, form, BundlePart { shard, messages, payload_bytes, answers });
         let began = Instant::now();
         let responses = answered.await.map_err(|_| "the edge is stopping")??;
         let is_acked = responses.iter().all(|response| response.progress.is_some());
@@ -98,20 +104,20 @@ impl Bundles {
         Ok(responses)
     }
 
-    fn add(self: &Arc<Self>, cluster: JoinedCluster, lane: Lane, form: Form, run: Run) {
+    fn add(self: &Arc<Self>, cluster: JoinedCluster, lane: Lane, form: Form, part: BundlePart) {
         let mut open = self.open.lock();
         let bundle = Arc::clone(open.entry((lane, form)).or_insert_with(|| {
             let bundle = Arc::<Bundle>::default();
             tokio::spawn(self.clone().send_bundle(cluster, form, bundle.clone()));
             bundle
         }));
-        let mut runs = bundle.runs.lock();
-        runs.push(run);
-        let bytes: usize = runs.iter().map(|run| run.payload_bytes).sum();
-        let messages: usize = runs.iter().map(|run| run.messages.len()).sum();
-        if runs.len() == usize::from(cluster.shards)
+        let mut parts = bundle.parts.lock();
+        parts.push(part);
+        let bytes: usize = parts.iter().map(|part| part.payload_bytes).sum();
+        let messages: usize = parts.iter().map(|part| part.messages.len()).sum();
+        if parts.len() == usize::from(cluster.shards)
             || bytes + MAX_PAYLOAD_BYTES > MAX_BUNDLE_BYTES
-            || messages + MAX_RUN_MESSAGES > MAX_PACKED_MESSAGES
+            || messages + MAX_MESSAGES_PER_SEND > MAX_PACKED_MESSAGES
         {
             open.remove(&(lane, form));
             bundle.filled.notify_one();
@@ -121,31 +127,35 @@ impl Bundles {
     async fn send_bundle(self: Arc<Self>, cluster: JoinedCluster, form: Form, bundle: Arc<Bundle>) {
         let _ = timeout(GATHER_TIME, bundle.filled.notified()).await;
         self.open.lock().retain(|_, open| !Arc::ptr_eq(open, &bundle));
-        let mut runs = std::mem::take(&mut *bundle.runs.lock());
+        let mut parts = std::mem::take(&mut *bundle.parts.lock());
         // The same order in each bundle compresses better.
-        runs.sort_by_key(|run| run.shard);
+        parts.sort_by_key(|part| part.shard);
         let shards =
-            runs.iter().flat_map(|run| run.messages.iter().map(|_| u32::from(run.shard.0)));
+            parts.iter().flat_map(|part| part.messages.iter().map(|_| u32::from(part.shard.0)));
         let request = ProposeBundle {
             cluster: cluster.cluster.0.to_vec().into(),
             shards: shards.collect(),
             is_packed: form == Form::Packed,
         };
-        let messages = runs.iter().flat_map(|run| &run.messages);
-        let bulk =
-            off_runtime_if_large(runs.iter().map(|run| run.payload_bytes).sum(), || match form {
-                Form::Records => encode_bundle(Vec::from_iter(messages.map(encode_message)).iter()),
-                Form::Packed => pack_bundle(messages),
-            });
+        let messages = parts.iter().flat_map(|part| &part.messages);
+        let payload_bytes = parts.iter().map(|part| part.payload_bytes).sum();
+        let bulk = off_runtime_if_large(payload_bytes, || match form {
+            Form::Records => {
+                let records: Vec<_> = messages.map(encode_message).collect();
+                encode_bundle(records.iter())
+            }
+            Form::Packed => pack_bundle(messages),
+        });
         let answers = match form {
             Form::Records => self.link.ask(request, bulk).await,
             Form::Packed => self.link.ask_compressed(request, bulk).await,
         };
         let mut answers = answers.map(Vec::into_iter).map_err(|error| error.to_string());
-        for run in runs {
-            let own = answers.as_mut().map(|all| all.take(run.messages.len()).collect());
+        for part in parts {
+            let own =
+                answers.as_mut().map(|responses| responses.take(part.messages.len()).collect());
             // The shard's sender may have stopped.
-            let _ = run.answers.send(own.map_err(|reason| reason.clone()));
+            let _ = part.answers.send(own.map_err(|reason| reason.clone()));
         }
     }
 }

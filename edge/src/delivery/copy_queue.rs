@@ -10,9 +10,9 @@ use tokio::sync::Notify;
 use tributary_proto::ProducerMessage;
 use tributary_runtime::Counter;
 
-/// The memory of all waiting messages, in bytes.
+/// The maximum memory of all waiting messages, in bytes.
 const MAX_BYTES: usize = 32 << 20;
-/// What a message takes in memory beside its payload.
+/// The memory that a message takes in addition to its payload, in bytes.
 const ENTRY_BYTES: usize = 128;
 
 #[derive(Debug, Default)]
@@ -30,11 +30,11 @@ struct Waiting {
 }
 
 impl CopyQueue {
-    /// Removes the oldest messages. They are those of all shards, and of several producers. A
-    /// watermark follows all batches that it covers.
-    pub fn take(&self, most: usize) -> Vec<ProducerMessage> {
+    /// Removes and returns up to `limit` of the oldest messages. They may be for any shard, and
+    /// from several producers. A watermark follows all batches that it covers.
+    pub fn take(&self, limit: usize) -> Vec<ProducerMessage> {
         let mut waiting = self.waiting.lock();
-        std::iter::from_fn(|| waiting.pop()).take(most).collect()
+        std::iter::from_fn(|| waiting.pop()).take(limit).collect()
     }
 
     /// Waits until messages were added since the last call.

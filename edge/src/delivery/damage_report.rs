@@ -15,7 +15,8 @@ pub(crate) struct DamageReport {
 }
 
 impl DamageReport {
-    /// Returns the report that this start or an earlier one still has to make.
+    /// Returns the report of journal damage that is still to be sent, or `None` if there is none.
+    /// `is_damaged` says whether this start has found damage; an earlier start may have too.
     pub(crate) async fn open(
         files: Arc<dyn Files>,
         dir: &str,
@@ -28,8 +29,10 @@ impl DamageReport {
                 if error.kind == tributary_disk::ErrorKind::Full { Ok(()) } else { Err(error) }
             })?;
         }
-        let is_due = is_damaged || files.read(&path).await?.is_some();
-        Ok(is_due.then_some(DamageReport { files, path }))
+        if !is_damaged && files.read(&path).await?.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(DamageReport { files, path }))
     }
 
     pub(crate) async fn mark_as_sent(self) {

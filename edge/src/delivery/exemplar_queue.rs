@@ -9,10 +9,11 @@ use tributary_proto::ShardId;
 
 use crate::delivery::bundles::MAX_PAYLOAD_BYTES;
 
-/// The memory of all waiting exemplars, in bytes: about 500,000, or five hours of 1,000 label sets.
-/// Beyond it, the oldest ones of the shard with the longest queue are dropped.
+/// The maximum memory of all waiting exemplars, in bytes. It holds about 500,000, or five hours of
+/// 1,000 label sets. Beyond it, the oldest exemplars of the shard with the longest queue are
+/// dropped.
 const MAX_BYTES: usize = 32 << 20;
-/// What a payload takes in memory beside its bytes.
+/// The memory that a payload takes in addition to its own length, in bytes.
 const ENTRY_BYTES: usize = 64;
 
 #[derive(Default)]
@@ -56,9 +57,9 @@ impl ExemplarQueue {
         }
         let mut merged = ExemplarsByGroup::new();
         for (tenant, groups) in payloads.iter().flat_map(|payload| decoded(payload)) {
-            let of_tenant = merged.entry(tenant).or_default();
+            let merged_groups = merged.entry(tenant).or_default();
             for (id, exemplars) in groups {
-                of_tenant.entry(id).or_default().merge(&exemplars);
+                merged_groups.entry(id).or_default().merge(&exemplars);
             }
         }
         Some(encode_exemplars(&merged).into())
@@ -77,8 +78,12 @@ impl Waiting {
     /// Removes the oldest payload of a shard, unless it has more than `max_bytes`.
     fn pop_within(&mut self, shard: ShardId, max_bytes: usize) -> Option<Box<[u8]>> {
         let payloads = self.by_shard.get_mut(&shard)?;
-        payloads.front().filter(|oldest| oldest.len() <= max_bytes)?;
-        payloads.pop_front().inspect(|oldest| self.bytes -= oldest.len() + ENTRY_BYTES)
+        if payloads.front()?.len() > max_bytes {
+            return None;
+        }
+        let oldest = payloads.pop_front()?;
+        self.bytes -= oldest.len() + ENTRY_BYTES;
+        Some(oldest)
     }
 }
 
@@ -94,7 +99,7 @@ mod tests {
 
     const GROUPS: u128 = 1000;
 
-    fn of_minute(minute: i64) -> Vec<u8> {
+    fn payload_for_minute(minute: i64) -> Vec<u8> {
         let mut exemplars = Exemplars::default();
         let ids = SpanIds { trace: [1; 16], span: [1; 8] };
         exemplars.add(Exemplar { duration_ns: 5, end_ms: minute * 60_000, ids });
@@ -106,16 +111,17 @@ mod tests {
     fn an_outage_keeps_the_latest_exemplars_and_counts_the_others() {
         let queue = ExemplarQueue::default();
         let shard = ShardId(1);
-        let dropped: u64 = (0..800).map(|minute| queue.push(shard, of_minute(minute))).sum();
-        let dropped = dropped + queue.push(ShardId(2), of_minute(0));
+        let dropped: u64 =
+            (0..800).map(|minute| queue.push(shard, payload_for_minute(minute))).sum();
+        let dropped = dropped + queue.push(ShardId(2), payload_for_minute(0));
         assert!(queue.has_any(ShardId(2)), "a stuck shard takes nothing from the others");
         let mut minutes = Vec::new();
         while let Some(payload) = queue.take(shard) {
             assert!(payload.len() <= MAX_PAYLOAD_BYTES);
-            let of_group = &decoded(&payload)[&Tenant::default()][&GroupId(7)];
-            minutes.extend(of_group.iter().map(|(_, exemplar)| exemplar.end_ms / 60_000));
+            let exemplars = &decoded(&payload)[&Tenant::default()][&GroupId(7)];
+            minutes.extend(exemplars.iter().map(|(_, exemplar)| exemplar.end_ms / 60_000));
         }
         assert!(dropped > 0 && !queue.has_any(shard));
-        assert_eq!(minutes, Vec::from_iter(dropped as i64 / GROUPS as i64..800));
+        assert_eq!(minutes, (dropped as i64 / GROUPS as i64..800).collect::<Vec<_>>());
     }
 }

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use tributary_disk::{DiskError, ErrorKind, Files};
 
-/// A random number that the first core of a cluster draws.
+/// The id of a cluster: a random number that its first core generates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterId(pub [u8; 16]);
 
@@ -29,7 +29,7 @@ impl fmt::Display for ClusterId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinedCluster {
     pub cluster: ClusterId,
-    /// The number of shards, which is fixed when the cluster is made.
+    /// The number of shards, which is fixed when the cluster is bootstrapped.
     pub shards: u16,
 }
 
@@ -40,15 +40,13 @@ impl JoinedCluster {
         let Some(text) = files.read(FILE).await? else { return Ok(None) };
         let text = String::from_utf8_lossy(&text);
         let mut words = text.split_whitespace();
-        let mut parsed = || {
-            let cluster = words.next()?.parse().ok()?;
-            Some(JoinedCluster { cluster, shards: words.next()?.parse().ok()? })
-        };
-        let damaged = || {
+        let cluster = words.next().and_then(|word| word.parse().ok());
+        let shards = words.next().and_then(|word| word.parse().ok());
+        let (Some(cluster), Some(shards)) = (cluster, shards) else {
             let reason = "it is damaged: restore the folder, or start with an empty one";
-            DiskError::new(ErrorKind::Corrupt, FILE, "read", reason)
+            return Err(DiskError::new(ErrorKind::Corrupt, FILE, "read", reason));
         };
-        parsed().map(Some).ok_or_else(damaged)
+        Ok(Some(JoinedCluster { cluster, shards }))
     }
 
     pub async fn save(&self, files: &dyn Files) -> tributary_disk::Result<()> {

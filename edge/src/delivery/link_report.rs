@@ -19,7 +19,7 @@ metric_specs! {
 }
 
 pub fn link_metrics(status: LinkStatus) -> Vec<Metric> {
-    let report = report_of(status);
+    let report = from_status(status);
     vec![
         SENT.of(&[], report.sent_bytes as f64),
         RECEIVED.of(&[], report.received_bytes as f64),
@@ -27,7 +27,7 @@ pub fn link_metrics(status: LinkStatus) -> Vec<Metric> {
     ]
 }
 
-pub(crate) fn report_of(status: LinkStatus) -> EdgeLink {
+pub(crate) fn from_status(status: LinkStatus) -> EdgeLink {
     let (transport, round_trip) = status.connection.unzip();
     EdgeLink {
         is_tcp: transport == Some(Transport::Tcp),
@@ -38,14 +38,16 @@ pub(crate) fn report_of(status: LinkStatus) -> EdgeLink {
     }
 }
 
-/// Estimates how long a backlog lasts, from the rate at which it has shrunk since the last look.
+/// Estimates how long the edge needs to send its backlog, from the rate at which that has shrunk
+/// since the previous estimate.
 #[derive(Default)]
 pub(crate) struct CatchUp {
     last: Option<(Instant, u64)>,
 }
 
 impl CatchUp {
-    /// Returns `None` unless the backlog shrinks.
+    /// Returns the estimated time until no messages wait, or `None` if their number has not fallen
+    /// since the previous call.
     pub(crate) fn estimate(&mut self, now: Instant, waiting_messages: u64) -> Option<Duration> {
         let (at, before) = self.last.replace((now, waiting_messages))?;
         let shrunk = before.checked_sub(waiting_messages).filter(|shrunk| *shrunk > 0)?;

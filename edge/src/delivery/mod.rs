@@ -1,4 +1,4 @@
-//! The way of batches from the outbox to the shards, and what the edge keeps of its cluster.
+//! Delivers batches from the outbox to the shards, and keeps what the edge knows about its cluster.
 
 pub(crate) mod backup_marks;
 pub(crate) mod bundles;

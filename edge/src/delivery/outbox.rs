@@ -46,27 +46,28 @@ use crate::metrics::EdgeMetrics;
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// The number of acknowledged messages after which the cursor is saved.
 const SAVE_CURSOR_EVERY: u64 = 64;
-/// The most messages that are sent to a shard at once.
-pub(crate) const MAX_RUN_MESSAGES: usize = SAVE_CURSOR_EVERY as usize;
+/// The maximum number of messages that are sent to a shard in one request.
+pub(crate) const MAX_MESSAGES_PER_SEND: usize = SAVE_CURSOR_EVERY as usize;
 
-/// The metadata of a stream: the cursor, and the timeline in which the shard has acknowledged all
-/// kept messages.
+/// The key of a stream's metadata, which holds the cursor and the timeline in which the shard has
+/// acknowledged all kept messages.
 const CURSOR: MetadataKey = MetadataKey(0);
-/// The size of one read, in bytes.
+/// The maximum size of one read from the outbox, in bytes.
 const READ_BYTES: usize = 1 << 20;
 /// The size of a cursor or a purge in the log, in bytes, rounded up.
 const SMALL_RECORD_BYTES: usize = 128;
-/// How long kept messages may fill the disk while they wait for the backup.
+/// How long acknowledged messages that wait for the backup may fill the disk before they are
+/// evicted.
 const BACKUP_PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a shard is known to have of the batches that were added for it.
+/// Whether a shard is known to have stored all batches that were added to the outbox for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Confirmation {
-    /// It has stored all of them completely.
+    /// The shard has stored all batches completely.
     Complete,
-    /// It has not acknowledged all of them yet.
+    /// The shard has not acknowledged all batches yet.
     Pending,
-    /// It may lack some of their content for good.
+    /// The shard may permanently lack some content of the batches.
     Doubtful,
 }
 
@@ -80,20 +81,21 @@ pub(crate) struct Outbox {
     doubtful: Arc<Mutex<BTreeSet<ShardId>>>,
     /// The first message of each shard that is not purged. The log writes most purges later.
     purged: Arc<Mutex<BTreeMap<ShardId, Index>>>,
-    /// Whether some of these purges were not passed to the log, because the disk was full.
+    /// True if purges in `purged` were not passed to the log, because the disk was full.
     has_deferred_purges: Arc<AtomicBool>,
-    /// Since when the disk is full while the outbox has many kept messages and no waiting ones.
+    /// The time since which the disk has been full while the outbox had many kept messages and no
+    /// waiting ones. `None` if that is not the case now.
     blocking_since: Option<Instant>,
     /// Above this size in bytes, the kept messages are evicted in favour of waiting ones.
     evict_above_bytes: u64,
-    /// The size of one append, in bytes. It has to fit into a segment.
-    most_bytes: usize,
+    /// The maximum size of one append, in bytes. It has to fit into a segment.
+    max_append_bytes: usize,
     /// Whether messages were lost to damage.
     pub(crate) is_damaged: bool,
 }
 
 impl Outbox {
-    /// `limit_bytes`: the size of all files, which is never exceeded.
+    /// Opens the outbox in `dir`. `limit_bytes` is the maximum size of all its files.
     pub(crate) async fn open(
         files: Arc<dyn Files>,
         dir: String,
@@ -120,7 +122,7 @@ impl Outbox {
                 error!(%damage, "the outbox is damaged: counts that the core does not have yet are lost; check the disk");
             }
         }
-        let most_bytes = usize::try_from(segment_bytes / 2).unwrap_or(usize::MAX);
+        let max_append_bytes = usize::try_from(segment_bytes / 2).unwrap_or(usize::MAX);
         let evict_above_bytes = limit_bytes / 2;
         let outbox = Outbox {
             streams,
@@ -131,7 +133,7 @@ impl Outbox {
             has_deferred_purges: Default::default(),
             blocking_since: None,
             evict_above_bytes,
-            most_bytes,
+            max_append_bytes,
             is_damaged,
         };
         for shard in outbox.shards() {
@@ -155,7 +157,7 @@ impl Outbox {
         while !messages.is_empty() {
             let was_disk_full = self.reserve.is_disk_full();
             // The reserve may have space for only one message.
-            let most_bytes = if was_disk_full { 0 } else { self.most_bytes };
+            let max_append_bytes = if was_disk_full { 0 } else { self.max_append_bytes };
             let mut appends = Vec::new();
             let mut encoded_bytes = 0;
             for (shard, messages) in messages.iter() {
@@ -167,7 +169,7 @@ impl Outbox {
                     encoded_bytes += message.payload_bytes();
                     let record = off_runtime_if_large(encoded_bytes, || encode_message(message));
                     bytes += record.len();
-                    if bytes > most_bytes && !records.is_empty() {
+                    if bytes > max_append_bytes && !records.is_empty() {
                         break;
                     }
                     records.push(record);
@@ -208,10 +210,10 @@ impl Outbox {
                         continue;
                     }
                 }
-                if let Entry::Occupied(mut of_shard) = messages.entry(shard) {
-                    of_shard.get_mut().drain(..count);
-                    if of_shard.get().is_empty() {
-                        of_shard.remove();
+                if let Entry::Occupied(mut entry) = messages.entry(shard) {
+                    entry.get_mut().drain(..count);
+                    if entry.get().is_empty() {
+                        entry.remove();
                     }
                 }
             }
@@ -224,7 +226,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// The messages that wait for a shard.
+    /// The indexes of the messages that a shard has not acknowledged yet.
     pub(crate) fn waiting(&self, shard: ShardId) -> Range<Index> {
         let Range { start, end } = self.bounds(shard);
         self.acked.lock().get(&shard).copied().unwrap_or_default().max(start)..end
@@ -236,8 +238,9 @@ impl Outbox {
         self.doubtful.lock().insert(shard);
     }
 
-    /// Returns [`Confirmation::Doubtful`] once after each doubt. Later results cover only the
-    /// batches that are added from then on.
+    /// Returns whether a shard is known to have stored all its batches. A doubt is reported once,
+    /// as [`Confirmation::Doubtful`]. Later results cover only the batches that are added from then
+    /// on.
     pub(crate) fn take_confirmation(&self, shard: ShardId) -> Confirmation {
         // The cursor is read first, so that no doubt about a batch before it is missed.
         let is_acked = self.waiting(shard).is_empty();
@@ -250,7 +253,7 @@ impl Outbox {
         }
     }
 
-    /// The acknowledged messages that are still here.
+    /// The indexes of the messages that a shard has acknowledged, and that are not purged yet.
     pub(crate) fn kept(&self, shard: ShardId) -> Range<Index> {
         let purged = self.purged.lock().get(&shard).copied().unwrap_or_default();
         purged.max(self.bounds(shard).start)..self.waiting(shard).start
@@ -282,9 +285,10 @@ impl Outbox {
         Ok(())
     }
 
-    /// How many messages from `first` on may be sent at once. A run ends where the cursor is saved,
-    /// so that a crash repeats no more messages than it would without runs.
-    pub(crate) fn longest_run(first: Index) -> usize {
+    /// The maximum number of messages from `first` on that may be sent in one request. The range
+    /// ends where the cursor is saved, so that a crash repeats no more messages than if they were
+    /// sent one by one.
+    pub(crate) fn max_messages_from(first: Index) -> usize {
         (SAVE_CURSOR_EVERY - first.0 % SAVE_CURSOR_EVERY) as usize
     }
 
@@ -309,8 +313,8 @@ impl Outbox {
         self.reserve.write(purpose, SMALL_RECORD_BYTES, write).await
     }
 
-    /// The cursor and the timeline that were saved last. If they are damaged, all messages are sent
-    /// again.
+    /// Returns the cursor and the timeline that were saved last for a shard. If they are missing or
+    /// damaged, the result is zero, so that all messages are sent again.
     pub(crate) fn saved_cursor(&self, shard: ShardId) -> (Index, Timeline) {
         let decoded = || {
             let encoded = self.streams.reader().metadata(stream(shard), CURSOR).ok()??;
@@ -355,7 +359,7 @@ impl Outbox {
     pub(crate) async fn evict_if_blocking(&mut self, metrics: &EdgeMetrics) {
         let is_blocking = self.reserve.is_disk_full()
             && self.waiting_messages() == 0
-            && self.live_bytes() > self.most_bytes as u64;
+            && self.live_bytes() > self.max_append_bytes as u64;
         if !is_blocking {
             self.blocking_since = None;
         } else if self.blocking_since.get_or_insert_with(Instant::now).elapsed() > BACKUP_PATIENCE
@@ -407,8 +411,9 @@ impl Outbox {
         self.shards().map(|shard| self.kept(shard)).map(|kept| kept.end.0 - kept.start.0).sum()
     }
 
-    /// While the cores are down, most messages wait. The few kept ones may be the only copy then,
-    /// and would free little space.
+    /// Whether the kept messages should be evicted to free space for waiting ones. While the cores
+    /// are down, most messages wait. The few kept ones may be the only copy then, and would free
+    /// little space.
     fn should_evict(&self) -> bool {
         self.live_bytes() > self.evict_above_bytes
             && 4 * self.kept_messages() >= self.waiting_messages()
@@ -465,8 +470,8 @@ mod tests {
             Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20, Arc::default())
                 .await;
         let (service, outbox) = opened.unwrap();
-        let (_runs, stops) = Shutdown::channel();
-        tokio::spawn(service.run(stops));
+        let (_stop, shutdown) = Shutdown::channel();
+        tokio::spawn(service.run(shutdown));
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let shard = ShardId(0);
         let message =
@@ -476,8 +481,8 @@ mod tests {
         let metrics = EdgeMetrics::default();
         outbox.append(&mut messages, &metrics).await.unwrap();
         let stored = outbox.read(shard, Index(0)).await.unwrap();
-        let stored =
-            Vec::from_iter(stored.iter().map(|(_, record)| decode_message(record).unwrap()));
+        let stored: Vec<_> =
+            stored.iter().map(|(_, record)| decode_message(record).unwrap()).collect();
         assert_eq!(stored, [message(1, DeltaSet::default().encode()), message(2, vec![7])]);
         assert_eq!(metrics.batches_dropped.get(), 1);
     }
@@ -488,8 +493,8 @@ mod tests {
             Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20, Arc::default())
                 .await;
         let (service, mut outbox) = opened.unwrap();
-        let (_runs, stops) = Shutdown::channel();
-        tokio::spawn(service.run(stops));
+        let (_stop, shutdown) = Shutdown::channel();
+        tokio::spawn(service.run(shutdown));
         outbox.evict_above_bytes = 0;
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let shard = ShardId(0);
@@ -519,8 +524,8 @@ mod tests {
         let opened =
             Outbox::open(Arc::new(disk.clone()), "outbox".into(), 8 << 20, reserve.clone());
         let (service, mut outbox) = opened.await.unwrap();
-        let (_runs, stops) = Shutdown::channel();
-        tokio::spawn(service.run(stops));
+        let (_stop, shutdown) = Shutdown::channel();
+        tokio::spawn(service.run(shutdown));
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let shard = ShardId(0);
         let noise = (0..1u32 << 13).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());

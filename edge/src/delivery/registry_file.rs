@@ -9,7 +9,8 @@ use tributary_model::EdgeScope;
 
 const FILE: &str = "TENANTS";
 
-/// A damaged file counts as missing, since the cores send the tenant registry again.
+/// Reads the saved tenant registry. Returns `None` if the file is missing or damaged, since the
+/// cores send the registry again.
 pub(crate) async fn load(files: &dyn Files) -> tributary_disk::Result<Option<TenantRegistry>> {
     let Some(stored) = files.read(FILE).await? else { return Ok(None) };
     let tenant_registry = TenantRegistry::decode_known(&stored);
@@ -19,12 +20,13 @@ pub(crate) async fn load(files: &dyn Files) -> tributary_disk::Result<Option<Ten
     Ok(tenant_registry)
 }
 
-/// The scope that an edge has got last.
+/// Returns the edge's scope from the tenant registry that it has saved last, if there is one.
 pub async fn saved_scope(files: &dyn Files) -> tributary_disk::Result<Option<EdgeScope>> {
     Ok(load(files).await?.and_then(|tenant_registry| tenant_registry.edge_scope))
 }
 
-/// Saves what a core has sent, with the fields that the edge will know only after its upgrade.
+/// Saves the tenant registry exactly as a core has encoded it, including fields that the edge will
+/// know only after its upgrade.
 pub(crate) async fn save(files: &dyn Files, encoded: Bytes) -> tributary_disk::Result<()> {
     files.replace(FILE, encoded).await
 }

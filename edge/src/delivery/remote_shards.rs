@@ -35,7 +35,8 @@ use crate::delivery::link_report::{self, CatchUp};
 use crate::delivery::registry_file;
 use crate::metrics::EdgeMetrics;
 
-/// This file exists from before the edge signs off until the cluster has heard from it again.
+/// The name of a marker file, which exists from just before the edge signs off until the cluster
+/// has heard from it again.
 const SIGNED_OFF: &str = "SIGNED_OFF";
 
 pub struct RemoteShards {
@@ -44,16 +45,17 @@ pub struct RemoteShards {
     region: String,
     /// The format level of the messages to the cores, or zero while no core has accepted this build.
     level: watch::Sender<u32>,
-    /// Keeps the membership over restarts.
+    /// The edge's data folder, which keeps its cluster and its tenant registry across restarts.
     files: Arc<dyn Files>,
-    /// `None` until the edge has reached a core for the first time.
+    /// The cluster to which the edge belongs. `None` until it has reached a core for the first
+    /// time.
     joined_cluster: watch::Sender<Option<JoinedCluster>>,
     /// Why no core responds, if none does.
     problem: watch::Sender<Option<String>>,
     access: Arc<Access>,
     /// The addresses of the cores. The list is empty until a core has sent them.
     cores: watch::Sender<Vec<CoreAddress>>,
-    /// It is `None` until the cluster has rotated its CA.
+    /// The CAs that the edge has to trust. `None` until the cluster has rotated its CA.
     trusted_cas: watch::Sender<Option<TrustedCas>>,
     /// The progress that each shard reported in its latest response.
     progress: Mutex<BTreeMap<ShardId, ShardProgress>>,
@@ -70,7 +72,8 @@ pub struct RemoteShards {
 pub struct Removed(String);
 
 impl RemoteShards {
-    /// `access` gets the tenant registry that the edge has received last, and all later ones.
+    /// Loads what the edge has saved about its cluster. `access` gets the saved tenant registry
+    /// now, and each later one when it arrives.
     pub async fn load(
         link: Arc<Link>,
         region: String,
@@ -104,8 +107,9 @@ impl RemoteShards {
         })
     }
 
-    /// Keeps the edge in touch with its cluster. Returns when the edge was removed: it would not
-    /// hear of revoked API keys any more.
+    /// Reports the edge's status to its cluster, and follows the tenant registry and the
+    /// membership. Returns only when the cluster has removed the edge, which would then no longer
+    /// hear of revoked API keys.
     pub async fn keep_in_touch(
         self: Arc<Self>,
         edge: EdgeId,
@@ -180,8 +184,9 @@ impl RemoteShards {
             registries.mark_unchanged();
             metrics.observe_time(self.clock.now_ms());
             let has_backlog = metrics.unacked_age_seconds.get() > BACKLOG_AGE.as_secs();
-            let lasts = catch_up.estimate(Instant::now(), metrics.outbox_messages.get());
-            let catch_up_s = lasts.filter(|_| has_backlog).map(|lasts| lasts.as_secs());
+            let catch_up_time = catch_up.estimate(Instant::now(), metrics.outbox_messages.get());
+            let catch_up_s =
+                if has_backlog { catch_up_time.map(|time| time.as_secs()) } else { None };
             let is_signing_on = *self.is_signed_off.borrow();
             let feed = metrics.feed.due_report().filter(|_| self.reports_feed());
             let hello = Hello {
@@ -199,7 +204,9 @@ impl RemoteShards {
                 ..hello.clone()
             };
             let found = self.join(with_feed).await;
-            feed.iter().for_each(|feed| metrics.feed.confirm(feed));
+            if let Some(feed) = &feed {
+                metrics.feed.confirm(feed);
+            }
             if self.is_signed_off.send_replace(false)
                 && let Err(error) = self.files.remove(SIGNED_OFF).await
             {
@@ -223,10 +230,12 @@ impl RemoteShards {
                     Err(error) => warn!(%error, "the cluster cannot be remembered; will retry"),
                 },
             }
-            // Otherwise the edges would gather on the cores that have been running for the longest
-            // time.
-            let returned =
-                timeout(REPORT_EVERY, self.link.return_to_preferred(self.as_of_now(hello)));
+            // Go back to the preferred core, or the edges would gather on the cores that have been
+            // running for the longest time.
+            let returned = timeout(
+                REPORT_EVERY,
+                self.link.return_to_preferred(self.with_current_status(hello)),
+            );
             tokio::select! {
                 _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
                 _ = registries.changed() => {}
@@ -243,13 +252,14 @@ impl RemoteShards {
         Ok(())
     }
 
-    /// Waits while the cluster may still take this edge for one that has signed off, and would not
-    /// miss its counts.
+    /// Waits until the cluster no longer lists this edge as signed off. Until then the cluster
+    /// would not notice if the edge's counts were missing.
     pub async fn await_signed_on(&self) {
         let _ = self.is_signed_off.subscribe().wait_for(|is_signed_off| !is_signed_off).await;
     }
 
-    /// Asks for the rules and the deletes of the edge's local copy. The cluster need not be set.
+    /// Asks the cores for the rules and the deletes of the edge's local copy. The field `cluster`
+    /// of the request is filled in here.
     pub async fn update_copy(&self, request: UpdateCopy) -> Result<CopyUpdate, String> {
         let cluster = self.joined().await.cluster.0.to_vec().into();
         let _ = self.level.subscribe().wait_for(|level| *level > 0).await;
@@ -280,7 +290,8 @@ impl RemoteShards {
         self.cores.subscribe()
     }
 
-    /// Returns once the edge has saved a scope with a label that is not among these.
+    /// Waits until the edge has saved a scope with a label that `own` lacks, or has with another
+    /// value.
     pub async fn await_other_labels(&self, own: &BTreeMap<String, String>) {
         let differs = |fixed: &BTreeMap<String, String>| {
             fixed.iter().any(|(name, value)| own.get(name) != Some(value))
@@ -300,7 +311,11 @@ impl RemoteShards {
         if *self.level.borrow() >= Levels::COMPRESSED_LINK { Form::Packed } else { Form::Records }
     }
 
-    fn ack_of(&self, shard: ShardId, answer: CommandResponse) -> Result<Ack, ProposeError> {
+    fn record_response(
+        &self,
+        shard: ShardId,
+        answer: CommandResponse,
+    ) -> Result<Ack, ProposeError> {
         let progress = answer.progress.map(|progress| (shard, progress));
         self.progress.lock().extend(progress);
         answer.into_ack(shard)
@@ -313,16 +328,17 @@ impl RemoteShards {
         known.expect("the sender is in `self`").expect("waited for it")
     }
 
-    /// Why no core responds, if none does.
+    /// Watches the reason why no core responds. The value is `None` while the edge reaches a core.
     pub fn problem(&self) -> watch::Receiver<Option<String>> {
         self.problem.subscribe()
     }
 
-    /// Adds the clock and the state of the link, which change while a report is being repeated.
-    fn as_of_now(&self, hello: Hello) -> Hello {
+    /// Adds the current time and the current status of the link to a report. Both change while the
+    /// report is being retried.
+    fn with_current_status(&self, hello: Hello) -> Hello {
         let EdgeLink { has_backlog, catch_up_s, .. } = hello.link.unwrap_or_default();
         let link =
-            EdgeLink { has_backlog, catch_up_s, ..link_report::report_of(self.link.status()) };
+            EdgeLink { has_backlog, catch_up_s, ..link_report::from_status(self.link.status()) };
         // Over TCP, the report waits behind a backlog, which would look like a wrong clock.
         let now_ms = (!(link.is_tcp && has_backlog)).then(|| self.clock.now_ms());
         Hello { now_ms, link: Some(link), ..hello }
@@ -340,13 +356,14 @@ impl RemoteShards {
         }
     }
 
-    /// Asks the cores until one says to which cluster it belongs.
+    /// Sends a report to the cores until one responds, and returns the cluster to which that core
+    /// belongs.
     async fn join(&self, hello: Hello) -> JoinedCluster {
         let mut log_next = Instant::now();
         loop {
             let ask = async || {
                 self.link.connect().await?;
-                self.link.ask(self.as_of_now(hello.clone()), Bytes::new()).await
+                self.link.ask(self.with_current_status(hello.clone()), Bytes::new()).await
             };
             // One core that fails is no problem: the second request goes to the next one.
             let problem = match ask().or_else(|_| ask()).await {
@@ -383,12 +400,12 @@ impl Shards for RemoteShards {
             joined_cluster.ok_or_else(|| unavailable("no core was reached yet".into()))?;
         if message.payload_bytes() <= bundles::MAX_PAYLOAD_BYTES {
             let answers = self.bundles.send(cluster, self.form(), shard, vec![message]).await;
-            return self.ack_of(shard, answers.map_err(unavailable)?.remove(0));
+            return self.record_response(shard, answers.map_err(unavailable)?.remove(0));
         }
         let cluster = cluster.cluster.0.to_vec().into();
         let request = Propose { cluster, shard: shard.0.into() };
         match self.link.ask(request, encode_message(&message)).await {
-            Ok(answer) => self.ack_of(shard, answer),
+            Ok(answer) => self.record_response(shard, answer),
             Err(LinkError::Rejected(reason)) => Err(ProposeError::Malformed { shard, reason }),
             Err(error) => Err(unavailable(error.to_string())),
         }
@@ -404,7 +421,9 @@ impl Shards for RemoteShards {
             return Vec::new();
         };
         match self.bundles.send(cluster, Form::Packed, shard, batches.to_vec()).await {
-            Ok(answers) => answers.into_iter().map(|answer| self.ack_of(shard, answer)).collect(),
+            Ok(answers) => {
+                answers.into_iter().map(|answer| self.record_response(shard, answer)).collect()
+            }
             Err(reason) => vec![Err(ProposeError::Unavailable { shard, reason }); batches.len()],
         }
     }
@@ -454,9 +473,10 @@ impl ReplicaElector for RemoteShards {
 
 /// Batches count as a backlog once the oldest has waited this long.
 const BACKLOG_AGE: Duration = Duration::from_secs(60);
-/// The time between two reports.
+/// The interval between two status reports to the cores.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-/// The least time before a report that only a new feed causes.
+/// The minimum time between a status report and the next, if that is sent only because the feed has
+/// grown.
 const FEED_PAUSE: Duration = Duration::from_secs(1);
 /// The backoff between two attempts to reach a core.
 const CONNECT_BACKOFF: Duration = Duration::from_secs(1);

@@ -14,16 +14,17 @@ use tributary_proto::ShardId;
 use tributary_proto::link::ReportLoss;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Beyond this number, the oldest report is forgotten.
+/// The maximum number of loss reports that are kept. Beyond it, the oldest is forgotten.
 const MAX_REPORTS: usize = 8;
 const READ_RETRIES: usize = 10;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Errors of the disk are only logged, because the edge must still deliver the data that it has.
+/// The loss reports that one shard's sender has sent, kept in a file. Disk errors are only logged,
+/// because the edge must still deliver the data that it has.
 pub(crate) struct ReportedLosses {
     files: Arc<dyn Files>,
     path: String,
-    /// `None` until the file has been read.
+    /// The reports, oldest first. `None` until the file has been read.
     reports: Option<Vec<ReportLoss>>,
 }
 
@@ -80,8 +81,8 @@ impl ReportedLosses {
 }
 
 pub(crate) fn encode(reports: &[ReportLoss]) -> Vec<u8> {
-    let mut bytes =
-        Vec::from_iter(reports.iter().flat_map(Message::encode_length_delimited_to_vec));
+    let mut bytes: Vec<_> =
+        reports.iter().flat_map(Message::encode_length_delimited_to_vec).collect();
     bytes.extend(xxh3_64(&bytes).to_le_bytes());
     bytes
 }
@@ -118,7 +119,10 @@ mod tests {
                 open().add(report(from_ms, i64::MAX), sent_ms).await;
             }
         }
-        assert_eq!(open().all().await, Vec::from_iter((2..10).map(|from_ms| report(from_ms, 200))));
+        assert_eq!(
+            open().all().await,
+            (2..10).map(|from_ms| report(from_ms, 200)).collect::<Vec<_>>()
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,7 +13,7 @@ pub struct TraceResponse {
 }
 
 impl TraceResponse {
-    pub(crate) fn of(walked: &Walked) -> Self {
+    pub(crate) fn from_walked(walked: &Walked) -> Self {
         TraceResponse { accepted: walked.accepted, late: walked.late, future: walked.future }
     }
 

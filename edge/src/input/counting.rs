@@ -27,7 +27,8 @@ impl Consumer for EdgeHandle {
         })
     }
 
-    /// The edge's own limits are checked again once the body is there.
+    /// Checks the edge's and the tenant's limits before the body is read. The edge's limits are
+    /// checked again once the body has arrived.
     fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError> {
         self.check_limits()?;
         let sender = self.tenants.get(tenant);

@@ -72,7 +72,7 @@ pub(crate) enum CommandPayload {
 /// When samples are sent to their shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SampleDelivery {
-    /// About a second later, together with others that arrive meanwhile.
+    /// The samples are sent about a second later, together with others that arrive meanwhile.
     Soon,
     /// The samples are sent with the next window of spans, which saves a message to each shard.
     WithWindow,
@@ -87,7 +87,8 @@ pub(crate) struct PendingRequest {
     pub(crate) exemplars: Vec<Exemplar>,
     pub(crate) counts: RequestCounts,
     pub(crate) uptime: Uptime,
-    /// It comes before `registered`, so that its claims are undone before a retry can begin.
+    /// The model calls that the request has claimed. This field is dropped before `registered`, so
+    /// that the claims are undone before a retry can begin.
     pub(crate) model_calls: Option<ClaimedCalls>,
     pub(crate) registered: RegistrationGuard,
     pub(crate) offset: Option<SourceOffset>,
@@ -118,7 +119,7 @@ pub(crate) struct ReservedParts {
 }
 
 impl ReservedParts {
-    /// The bytes of the queue that it holds.
+    /// The capacity of the journal's queue that is reserved for these parts, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.permit.amount()
     }
@@ -138,7 +139,7 @@ impl EdgeHandle {
         &self.metrics
     }
 
-    /// All metrics of the edge, including those that are only measured now.
+    /// Returns all metrics of the edge, after updating the gauges that are measured on demand.
     pub fn collect(&self) -> Vec<Metric> {
         self.metrics.queue_bytes.set(self.queue_bytes.used() as u64);
         self.metrics.model_calls_bytes.set(self.tenants.model_calls.bytes() as u64);
@@ -146,7 +147,7 @@ impl EdgeHandle {
         self.metrics.collect()
     }
 
-    /// The totals of each group since they were first read.
+    /// The handle for reading each group's totals, which count from the first such read.
     pub fn totals(&self) -> &TotalsHandle {
         &self.totals
     }
@@ -160,8 +161,8 @@ impl EdgeHandle {
         &self.config
     }
 
-    /// Has the edge pass the traces of exemplars to `keep` before it sends the exemplars. Only the
-    /// first call has an effect.
+    /// Registers a callback to which the edge passes the traces of exemplars before it sends the
+    /// exemplars. Only the first call has an effect.
     pub fn keep_exemplar_traces(
         &self,
         keep: impl Fn(ExemplarTraces) -> BoxFuture<'static, ()> + Send + Sync + 'static,
@@ -206,7 +207,8 @@ impl EdgeHandle {
         self.reserve(record, payload, 0)
     }
 
-    /// Reserves capacity for the largest part, which is in memory twice while it is written.
+    /// Reserves capacity in the journal's queue for samples that are written in parts. The
+    /// reservation covers the largest part, which is in memory twice while it is written.
     pub(crate) fn reserve_parts(
         &self,
         parts: Vec<RequestSamples>,
@@ -245,8 +247,9 @@ impl EdgeHandle {
         (encoded, CommandPayload::Samples(content, delivery))
     }
 
-    /// Encodes the record of a request with deltas. The request holds `held_bytes` of the queue
-    /// for its samples.
+    /// Encodes the journal record of a request with deltas, and reserves capacity for it in the
+    /// journal's queue. `held_bytes` is what the request has reserved there already for its
+    /// samples.
     pub(crate) fn reserve_request(
         &self,
         sender: &EdgeTenant,
@@ -270,8 +273,8 @@ impl EdgeHandle {
         self.reserve(record, CommandPayload::Request(Box::new(pending)), held_bytes)
     }
 
-    /// Ends when the record is synced. Once it has been polled, the record is written even if the
-    /// future is dropped.
+    /// Writes a record to the journal, and waits until it is synced. Once the future has been
+    /// polled, the record is written even if the future is dropped.
     pub(crate) async fn write(
         &self,
         sender: &EdgeTenant,
@@ -332,8 +335,9 @@ impl EdgeHandle {
     fn acquire_queue(&self, bytes: usize, held_bytes: usize) -> Result<Permit, IngestError> {
         // A request that is larger than the whole queue is accepted when that is empty.
         let bytes = bytes.min(self.queue_bytes.capacity() - held_bytes);
-        let full = || IngestError::Overload { waiting_bytes: self.queue_bytes.used() };
-        self.queue_bytes.try_acquire(bytes).ok_or_else(full)
+        self.queue_bytes
+            .try_acquire(bytes)
+            .ok_or_else(|| IngestError::Overload { waiting_bytes: self.queue_bytes.used() })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The way of a request into the edge: limits, counting, and the response.
+//! The path of a request into the edge: admission control, counting, and the response.
 
 pub(crate) mod answer;
 pub(crate) mod counting;

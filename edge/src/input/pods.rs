@@ -14,12 +14,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tributary_otlp::pod::{Pod, PodKey, PodLookup};
 
-/// How long a connection from an unknown address waits. Exporters give up after 10 s.
+/// How long a connection from an unknown address waits for Kubernetes to report its pod. Exporters
+/// give up after 10 s.
 const WAIT_FOR_POD: Duration = Duration::from_secs(5);
-/// How long an address that has turned out to be no pod's does not wait again, after its last
-/// connection.
+/// How long an address that belongs to no pod is remembered after its last connection. During this
+/// time, its connections do not wait for a pod.
 const REMEMBER_STRANGER: Duration = Duration::from_secs(3600);
-/// The maximum number of unknown addresses. Once it is reached, no connection waits.
+/// The maximum number of remembered addresses that belong to no pod. Once it is reached, no
+/// connection waits.
 const MAX_STRANGERS: usize = 4096;
 const REMEMBER_ENDED: Duration = Duration::from_secs(300);
 
@@ -72,10 +74,13 @@ impl PodTable {
         }
     }
 
-    /// Ends all pods but these.
+    /// Marks all pods as ended whose ids are not in `running`.
     pub fn end_others(&mut self, running: &BTreeSet<String>) {
-        let others = self.by_uid.keys().filter(|uid| !running.contains(*uid)).cloned();
-        Vec::from_iter(others).iter().for_each(|uid| self.end(uid));
+        let others: Vec<_> =
+            self.by_uid.keys().filter(|uid| !running.contains(*uid)).cloned().collect();
+        for uid in &others {
+            self.end(uid);
+        }
     }
 
     fn at(&self, ip: IpAddr) -> Option<&KnownPod> {
@@ -107,8 +112,11 @@ impl Pods {
     fn is_stranger(&self, ip: IpAddr) -> bool {
         let mut strangers = self.strangers.lock();
         strangers.retain(|_, since| since.elapsed() < REMEMBER_STRANGER);
-        let is_known = strangers.get_mut(&ip).map(|since| *since = Instant::now()).is_some();
-        is_known || strangers.len() >= MAX_STRANGERS
+        if let Some(since) = strangers.get_mut(&ip) {
+            *since = Instant::now();
+            return true;
+        }
+        strangers.len() >= MAX_STRANGERS
     }
 }
 

@@ -7,7 +7,8 @@ use tributary_access::{Account, Volume};
 /// A request counts as at least one sample for this many bytes of work.
 const BYTES_PER_SAMPLE: usize = 4 << 10;
 
-/// Charges the work that has stored nothing when it is dropped, so that no error can skip it.
+/// A guard that charges a request to its tenant's sample rate. Work that has stored no samples is
+/// charged when the guard is dropped, so that no error path can skip it.
 ///
 /// A request that fails never costs more than if it had been stored. So a client that has to retry
 /// for lack of memory waits no longer than after a request that succeeds.

@@ -26,14 +26,15 @@ use crate::metrics::EdgeMetrics;
 use crate::options::Options;
 use crate::otlp_metrics::tenant_metrics::TenantMetrics;
 
-/// When a tenant that has used up a share may try again, in seconds.
+/// The time after which a tenant that has used up its share of a resource may retry, in seconds.
 pub(crate) const SHARE_RETRY_S: u64 = 2;
 
 pub(crate) struct Tenants {
     pub(crate) access: Arc<Access>,
     /// The walkers of all tenants without span processing of their own.
     usual_walkers: Arc<WalkerPool>,
-    /// The same for those of them that have the label `job`.
+    /// The walkers of the tenants without span processing of their own whose metrics have the label
+    /// `job`.
     walkers_with_job: Arc<WalkerPool>,
     pub(crate) groups: Arc<GroupTable>,
     pub(crate) model_calls: Arc<RecentCalls>,
@@ -55,7 +56,7 @@ struct Known {
     by_name: BTreeMap<Tenant, Arc<EdgeTenant>>,
 }
 
-/// A tenant as of one version of the tenant registry.
+/// A tenant's settings and state at this edge, as of one version of the tenant registry.
 pub(crate) struct EdgeTenant {
     version: u64,
     pub(crate) account: Arc<Account>,
@@ -197,7 +198,8 @@ impl Tenants {
         Ok(())
     }
 
-    /// Takes note of a record that is on its way to the journal.
+    /// Adds a record that is about to be written to the tenant's shares of the journal and the
+    /// fingerprints.
     pub(crate) fn add_record(&self, tenant: &EdgeTenant, volume: Volume, record_bytes: usize) {
         let bytes = record_bytes as u64;
         let end = self.journal_end.fetch_add(bytes, Relaxed) + bytes;
@@ -226,16 +228,20 @@ impl EdgeTenant {
     }
 }
 
-/// The cores count only now and then, so an edge also applies the limits to its own groups.
+/// Derives the limits of the group table from the tenant registry. The cores count a tenant's
+/// groups only periodically, so an edge also applies the limits to its own groups.
 fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
-    let of = |limits: Limits| GroupLimits {
+    let to_group_limits = |limits: Limits| GroupLimits {
         groups: limits.label_sets.map_or(usize::MAX, |groups| groups as usize),
         label_values: limits.max_label_values(),
         restricted: BTreeMap::new(),
     };
-    let usual = of(Limits::default());
-    let own = tenant_registry.tenants.iter().map(|(name, spec)| (name.clone(), of(spec.limits)));
-    let mut by_tenant = BTreeMap::from_iter(own);
+    let usual = to_group_limits(Limits::default());
+    let mut by_tenant: BTreeMap<_, _> = tenant_registry
+        .tenants
+        .iter()
+        .map(|(name, spec)| (name.clone(), to_group_limits(spec.limits)))
+        .collect();
     for (tenant, restrictions) in &tenant_registry.restrictions {
         let limits = by_tenant.entry(tenant.clone()).or_insert_with(|| usual.clone());
         limits.restricted.clone_from(&restrictions.labels);
@@ -249,14 +255,16 @@ fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
 
 fn service_names(registry: &TenantRegistry, tenant: &Tenant) -> BTreeMap<String, ServiceNames> {
     let uses_learned = registry.template_mode(tenant) == TemplateMode::Apply;
-    let mut all = BTreeMap::<String, ServiceNames>::new();
+    let mut by_service = BTreeMap::<String, ServiceNames>::new();
     for (service, templates) in registry.services_with_templates(tenant) {
-        all.insert(service.clone(), ServiceNames::new(templates.clone(), uses_learned));
+        by_service.insert(service.clone(), ServiceNames::new(templates.clone(), uses_learned));
     }
-    for service in registry.restrictions.get(tenant).iter().flat_map(|of| &of.sampled_services) {
-        all.entry(service.clone()).or_default().is_sampled = true;
+    if let Some(restrictions) = registry.restrictions.get(tenant) {
+        for service in &restrictions.sampled_services {
+            by_service.entry(service.clone()).or_default().is_sampled = true;
+        }
     }
-    all
+    by_service
 }
 
 fn with_rules(usual: &Config, own: &MetricRules) -> Config {

@@ -23,7 +23,8 @@ pub struct TraceRequest {
     pub body: Bytes,
 }
 
-/// A request that is no retry. Its retries wait until the guard is finished or dropped.
+/// A newly registered request, which is not a retry. Its retries wait until the guard is finished
+/// or dropped.
 pub(crate) struct NewRequest {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) uptime: Uptime,
@@ -60,7 +61,7 @@ impl EdgeHandle {
                     return Err(error);
                 }
             };
-        let answer = TraceResponse::of(&walked);
+        let answer = TraceResponse::from_walked(&walked);
         if answer == TraceResponse::default() {
             // A request without spans needs no record.
             guard.dismiss(answer);
@@ -75,7 +76,7 @@ impl EdgeHandle {
         let items = answer.spans() + walked.invalid;
         let pending = PendingRequest {
             tenant: sender.account.tenant.clone(),
-            counts: RequestCounts::of(&walked),
+            counts: RequestCounts::from_walked(&walked),
             deltas: walked.partial,
             config: sender.walkers.config.clone(),
             exemplars: walked.exemplars,
@@ -98,7 +99,8 @@ impl EdgeHandle {
         })
     }
 
-    /// Registers a new request. For a retry, the error waits for the response to the first attempt.
+    /// Registers a request in the dedup table. For a retry it returns `Err` with a prepared request
+    /// that only waits for the response to the first attempt.
     pub(crate) fn register(
         &self,
         request: &ExportRequest,
@@ -111,7 +113,7 @@ impl EdgeHandle {
             Registration::InFlight(_) if injected_bugs::is(InjectedBug::WaiterAckedEarly) => {
                 let sender = self.tenants.get(&request.tenant);
                 let walked = self.walk(&sender, request, self.clock.now_ns());
-                ready(walked.map(|(walked, _)| TraceResponse::of(&walked))).boxed()
+                ready(walked.map(|(walked, _)| TraceResponse::from_walked(&walked))).boxed()
             }
             Registration::InFlight(first) => {
                 first.map(|outcome| outcome.unwrap_or(Err(IngestError::Stopping))).boxed()

@@ -10,8 +10,8 @@ pub(crate) struct WalkerPool {
     pub(crate) config: Arc<Config>,
     groups: Arc<GroupTable>,
     seed: u64,
-    /// A stack: the walker that was used last is taken first, since its memory is in the CPU's
-    /// cache.
+    /// The idle walkers, as a stack. The one that was used last is taken first, since its memory is
+    /// in the CPU's cache.
     idle: Mutex<Vec<Walker>>,
 }
 

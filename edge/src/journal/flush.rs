@@ -16,10 +16,11 @@ use crate::journal::windows::OpenWindows;
 /// The batches of one flush. Shards without a batch only receive the flush's watermark.
 pub(crate) type FlushedBatches = Vec<DeltaBatch>;
 
-/// It owns its windows, so it can be encoded while later requests are counted. No group may be
-/// retired until then.
+/// A flush whose record is in the journal, but whose batches are not encoded yet. It owns its
+/// windows, so it can be encoded while later requests are counted. No group may be retired until
+/// then.
 pub(crate) struct Flush {
-    /// The index of its record.
+    /// The index of the flush's record in the journal.
     pub(super) at: Index,
     pub(super) record: FlushRecord,
     pub(super) windows: OpenWindows,
@@ -27,12 +28,12 @@ pub(crate) struct Flush {
 }
 
 impl Flush {
-    /// The memory of its windows and samples.
+    /// The memory of the flushed windows and samples, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.windows.bytes()
     }
 
-    /// Returns as many batches as its record states.
+    /// Encodes the flush's batches, exactly as many for each shard as its record states.
     pub(crate) fn encode(self) -> FlushedBatches {
         let Flush { at, record, windows, groups } = self;
         let FlushRecord { producer, watermark_ms, last_seqs, known_series, batches, .. } = record;
@@ -55,10 +56,10 @@ impl Flush {
         let mut flushed = Vec::new();
         for (shard, count) in batches {
             let last_seq = last_seqs[usize::from(shard.0)];
-            let mut of_shard = payloads.remove(&shard.0).unwrap_or_default();
+            let mut shard_payloads = payloads.remove(&shard.0).unwrap_or_default();
             // The count is an upper bound. Empty batches keep the numbers without a gap.
-            of_shard.resize_with(count as usize, || DeltaSet::default().encode());
-            for (number, payload) in (1..=count).zip(of_shard) {
+            shard_payloads.resize_with(count as usize, || DeltaSet::default().encode());
+            for (number, payload) in (1..=count).zip(shard_payloads) {
                 let seq = Seq(last_seq.0 + u64::from(number));
                 // The windows are complete once the last batch is there.
                 let watermark_ms = if number == count { watermark_ms } else { i64::MIN };

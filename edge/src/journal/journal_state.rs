@@ -36,17 +36,23 @@ pub(crate) struct JournalState {
     producers: BTreeMap<ProducerId, ProducerState>,
     /// During a replay: the group that each number in a producer's requests stands for.
     defined: HashMap<(ProducerId, GroupNumber), GroupIndex>,
-    /// Flushes whose batches are not in the outbox yet, by their index in the journal.
-    /// Each with the first record that is needed to derive it again.
+    /// The flushes whose batches are not in the outbox yet. The key is the flush's index in the
+    /// journal, and the value is the first record that is needed to derive it again.
     unstored: BTreeMap<Index, Index>,
     running_ms: i64,
     /// Whether the replay has passed damaged records.
     is_damaged: bool,
     /// Deltas that were dropped because a damaged record may have been the flush that sent them.
     dropped_deltas: u64,
-    /// Whether flushes are added to the totals, which is so from the first scrape on.
+    /// Whether flushed windows are added to the totals. True from the first scrape on.
     keeps_totals: bool,
     pub(crate) offsets: SourceOffsets,
+}
+
+/// The number of deltas in open windows, and their memory.
+pub(crate) struct OpenSize {
+    pub(crate) deltas: usize,
+    pub(crate) bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -57,11 +63,12 @@ struct ProducerState {
     in_doubt: OpenWindows,
     /// The last batch number given to each shard.
     last_seqs: LastSeqs,
-    /// The watermark of its last flush.
+    /// The watermark of the producer's last flush, or `None` if it had none.
     watermark_ms: Option<i64>,
     last_flushes: LastFlushes,
     totals: Totals,
-    /// Whether journal records written in its time are damaged, so that its batches may have gaps.
+    /// True if journal records from this producer's lifetime are damaged, so that its batches may
+    /// have gaps.
     is_damaged: bool,
 }
 
@@ -134,7 +141,9 @@ impl JournalState {
     /// numbers, and reject the batches.
     pub(crate) fn end_replay(&mut self) {
         self.defined = HashMap::new();
-        self.producers.values_mut().for_each(ProducerState::restore_in_doubt);
+        for state in self.producers.values_mut() {
+            state.restore_in_doubt();
+        }
     }
 
     /// Adds a layout, which must happen before the first request that uses it.
@@ -183,7 +192,7 @@ impl JournalState {
         for row in &mut series {
             row.is_known = is_known(row);
         }
-        let mut known_series = Vec::from_iter(series.iter().map(|row| row.is_known));
+        let mut known_series: Vec<_> = series.iter().map(|row| row.is_known).collect();
         if !known_series.contains(&true) {
             known_series.clear();
         }
@@ -201,8 +210,8 @@ impl JournalState {
         })
     }
 
-    /// A checkpoint of this state. It leaves out the flush `stored`, whose batches are in the
-    /// outbox.
+    /// Builds a checkpoint record of the current state. The flush `stored` is left out of its list,
+    /// because its batches are in the outbox now.
     pub(crate) fn checkpoint(&self, stored: Option<Index>) -> Record {
         let producers = self.producers.iter().map(|(producer, state)| ProducerCheckpoint {
             producer: *producer,
@@ -221,8 +230,9 @@ impl JournalState {
         self.unstored.contains_key(&flush)
     }
 
-    /// The first record that is still needed. The last checkpoint always is: without it, and
-    /// without a later flush, a restarted edge would number its batches from one again.
+    /// The index of the first journal record that is still needed. The last checkpoint always is:
+    /// without it, and without a later flush, a restarted edge would number its batches from one
+    /// again.
     pub(crate) fn first_needed(&self, checkpoint_at: Index) -> Index {
         let open = self.producers.values().filter_map(|producer| producer.open.first_needed());
         open.chain(self.unstored.values().copied()).fold(checkpoint_at, Index::min)
@@ -273,10 +283,14 @@ impl JournalState {
         &self.layouts
     }
 
-    /// The number of deltas in open windows, and their size in bytes.
-    pub(crate) fn open(&self) -> (usize, usize) {
-        let open = self.producers.values().map(|state| state.open.deltas());
-        open.fold((0, 0), |(deltas, bytes), of| (deltas + of.len(), bytes + of.bytes()))
+    /// The size of all producers' open windows.
+    pub(crate) fn open_size(&self) -> OpenSize {
+        let mut size = OpenSize { deltas: 0, bytes: 0 };
+        for state in self.producers.values() {
+            size.deltas += state.open.deltas().len();
+            size.bytes += state.open.deltas().bytes();
+        }
+        size
     }
 
     /// The memory of a producer's open windows and samples.
@@ -325,7 +339,9 @@ impl JournalState {
 
     fn define(&mut self, define: DefinitionsRecord) {
         let DefinitionsRecord { producer, layouts, groups } = define;
-        layouts.iter().for_each(|layout| self.add_layout(layout));
+        for layout in &layouts {
+            self.add_layout(layout);
+        }
         for GroupDefinition { number, tenant, group } in groups {
             let mut w = Writer::new();
             group.encode(&mut w);
@@ -370,7 +386,7 @@ impl JournalState {
     /// Applies a checkpoint: producers that it does not name are closed, and flushes that it does
     /// not name are in the outbox.
     fn apply_checkpoint(&mut self, checkpoint: JournalCheckpoint) {
-        let named: BTreeSet<_> = checkpoint.producers.iter().map(|of| of.producer).collect();
+        let named: BTreeSet<_> = checkpoint.producers.iter().map(|entry| entry.producer).collect();
         self.producers.retain(|producer, _| named.contains(producer));
         for ProducerCheckpoint { producer, is_damaged, last_seqs } in checkpoint.producers {
             self.set_last_seqs(producer, &last_seqs);
@@ -399,8 +415,9 @@ impl JournalState {
 
     fn producer(&mut self, producer: ProducerId) -> &mut ProducerState {
         let is_damaged = self.is_damaged;
-        let new = || ProducerState { is_damaged, ..ProducerState::default() };
-        self.producers.entry(producer).or_insert_with(new)
+        self.producers
+            .entry(producer)
+            .or_insert_with(|| ProducerState { is_damaged, ..ProducerState::default() })
     }
 }
 
@@ -414,7 +431,8 @@ fn whole_ms(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A producer that was never flushed has no numbers yet.
+/// Returns the last batch numbers, padded with zeros to one for each shard. A producer that was
+/// never flushed has none yet.
 fn padded(last_seqs: &LastSeqs, shards: usize) -> LastSeqs {
     let mut last_seqs = last_seqs.clone();
     last_seqs.resize(shards, Seq::default());

@@ -317,18 +317,19 @@ fn many_points_of_one_series_are_cut_into_parts() {
     for request in 0..40 {
         let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
         let times = request * 10_000..(request + 1) * 10_000;
-        samples.add(&mut vec![("a", "b")], &Vec::from_iter(times.map(|time| (time, 1.0.into()))));
+        samples
+            .add(&mut vec![("a", "b")], &times.map(|time| (time, 1.0.into())).collect::<Vec<_>>());
         state.merge_samples(Index(request as u64), producer(1), samples.finish());
     }
     let flush =
         state.prepare_flush(producer(1), ENDED, 0, SHARDS, |_| false).expect("there are samples");
-    let mut all = DeltaSet::default();
+    let mut merged = DeltaSet::default();
     for batch in state.flush(Index(40), flush).encode() {
         assert!(batch.payload.len() < 2 * BATCH_TARGET_BYTES);
-        all.merge(DeltaSet::decode(&batch.payload).expect("valid"));
+        merged.merge(DeltaSet::decode(&batch.payload).expect("valid"));
     }
-    let series = all.tenants.values().flat_map(|tenant| tenant.samples.values());
-    assert_eq!(Vec::from_iter(series.map(|series| series.points.len())), [400_000]);
+    let series = merged.tenants.values().flat_map(|tenant| tenant.samples.values());
+    assert_eq!(series.map(|series| series.points.len()).collect::<Vec<_>>(), [400_000]);
 }
 
 #[test]
@@ -381,7 +382,8 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
     let Record::Request(RequestRecord { header, .. }) = request(1, &[]) else { unreachable!() };
     let define =
         DefinitionsRecord { producer: producer(1), layouts: vec![layout], groups: definitions };
-    let [mut live, mut replayed] = [state(), state()];
+    let mut live = state();
+    let mut replayed = state();
     for state in [&mut live, &mut replayed] {
         state.apply(Index(1), Record::Definitions(define.clone())).unwrap();
         state.apply(Index(2), Record::decode(&header.record(&deltas)).unwrap()).unwrap();
@@ -392,15 +394,18 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
     let batches = live.flush(Index(3), flush).encode();
     assert!(again.as_ref() == Some(&batches));
     let mut sum = DeltaSet::default();
-    batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(&batch.payload).unwrap()));
-    let groups = sum.tenants[&tenant].layouts.values().map(|of| of.groups.len());
+    for batch in &batches {
+        sum.merge(DeltaSet::decode(&batch.payload).unwrap());
+    }
+    let groups = sum.tenants[&tenant].layouts.values().map(|layout| layout.groups.len());
     assert_eq!(groups.sum::<usize>(), 2001, "the groups and their aggregate");
     assert!(sum.clone().with_aggregates() == sum);
-    let batches = Vec::from_iter(batches.into_iter().filter(|batch| batch.shard == ShardId(0)));
-    let numbers = batches.iter().map(|batch| (batch.shard.0, batch.seq.0, batch.watermark_ms));
+    let batches: Vec<_> = batches.into_iter().filter(|batch| batch.shard == ShardId(0)).collect();
+    let numbers: Vec<_> =
+        batches.iter().map(|batch| (batch.shard.0, batch.seq.0, batch.watermark_ms)).collect();
     let none = i64::MIN;
     let expected = [(0, 1, none), (0, 2, none), (0, 3, none), (0, 4, none), (0, 5, 10_000)];
-    assert_eq!(Vec::from_iter(numbers), expected, "the last one is empty");
+    assert_eq!(numbers, expected, "the last one is empty");
     assert!(batches.iter().all(|batch| batch.payload.len() < BATCH_TARGET_BYTES + 2000));
     assert_eq!(replayed.last_seq(producer(1), ShardId(0)), Seq(5));
 }
@@ -469,7 +474,7 @@ fn a_checkpoint_ends_the_producers_and_flushes_that_it_does_not_name() {
     let Record::Checkpoint(mut checkpoint) = edge.state.checkpoint(Some(first)) else {
         panic!("a checkpoint")
     };
-    checkpoint.producers.retain(|of| of.producer == producer(1));
+    checkpoint.producers.retain(|entry| entry.producer == producer(1));
     edge.state.apply(Index(edge.next), Record::Checkpoint(checkpoint)).expect("it names no group");
     assert!(!edge.state.is_unstored(first) && edge.state.is_unstored(second));
     assert_eq!(edge.state.producers_except(None), [producer(1)]);
@@ -485,8 +490,9 @@ fn replay_without(
     for (at, record) in &edge.journal {
         if damaged.contains(at) {
             next.state.skip_damage();
-        } else if let Some(of) = next.state.apply(*at, record.clone()).expect("all is defined") {
-            flushed.insert(*at, of);
+        } else if let Some(batches) = next.state.apply(*at, record.clone()).expect("all is defined")
+        {
+            flushed.insert(*at, batches);
         }
     }
     next.state.end_replay();
@@ -502,8 +508,10 @@ fn spans(batches: &[DeltaBatch]) -> Vec<(String, i64)> {
     let mut spans = Vec::new();
     for tenant in contents.flat_map(|content| content.tenants.into_values()) {
         let groups = tenant.layouts.into_values().flat_map(|layout| layout.groups.into_values());
-        for of in groups {
-            spans.extend(of.windows.keys().map(|end| (of.group.service.to_string(), end.0 / 1000)));
+        for content in groups {
+            spans.extend(
+                content.windows.keys().map(|end| (content.group.service.to_string(), end.0 / 1000)),
+            );
         }
     }
     spans.sort();
@@ -523,8 +531,9 @@ fn a_damaged_request_only_loses_its_own_spans() {
     assert_eq!(spans(&flushed[&first]), [("search".into(), 10)]);
     assert_eq!(flushed[&second], edge.unstored[&second]);
     // The shards still get all batch numbers, some with an empty batch.
-    let names =
-        |batches: &[DeltaBatch]| batches.iter().map(|of| (of.shard, of.seq)).collect::<Vec<_>>();
+    let names = |batches: &[DeltaBatch]| {
+        batches.iter().map(|batch| (batch.shard, batch.seq)).collect::<Vec<_>>()
+    };
     assert_eq!(names(&flushed[&first]), names(&edge.unstored[&first]));
     assert_eq!(next.state.dropped_deltas(), 0);
 }

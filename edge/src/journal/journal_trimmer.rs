@@ -28,8 +28,8 @@ pub(crate) struct JournalTrimmer {
 }
 
 impl JournalTrimmer {
-    /// `copied_until`: fingerprints before it are in their log. `checkpoint_at`: the checkpoint
-    /// that this process wrote.
+    /// Creates a trimmer. The fingerprints before `copied_until` are in their log already.
+    /// `checkpoint_at` is the index of the checkpoint that this process wrote, if any.
     pub(crate) fn new(
         fingerprints: FingerprintLog,
         copied_until: HistoryIndex,

@@ -40,7 +40,7 @@ pub(crate) enum Record {
     },
     Flush(FlushRecord),
     Checkpoint(JournalCheckpoint),
-    /// The outbox has all that the producer sends, including the message that closes it.
+    /// All messages of the producer are in the outbox, including the one that closes it.
     Closed {
         producer: ProducerId,
     },
@@ -79,7 +79,8 @@ pub(crate) struct RequestHeader {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) config: ConfigVersion,
     pub(crate) arrival_ns: u64,
-    /// The edge's running time when the request came. The fingerprint expires by it.
+    /// The edge's uptime when the request arrived, from which the expiry of the fingerprint is
+    /// measured.
     pub(crate) uptime: Uptime,
     pub(crate) answer: TraceResponse,
     pub(crate) offset: Option<SourceOffset>,
@@ -114,7 +115,8 @@ pub(crate) struct JournalCheckpoint {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerCheckpoint {
     pub(crate) producer: ProducerId,
-    /// Whether records written in its time are damaged, so that its batches may have gaps.
+    /// True if journal records from this producer's lifetime are damaged, so that its batches may
+    /// have gaps.
     pub(crate) is_damaged: bool,
     /// The last batch number given to each shard.
     pub(crate) last_seqs: LastSeqs,
@@ -126,7 +128,8 @@ pub(crate) enum FlushScope {
     /// Windows that end at or before the watermark, and those that end more than `ahead_ms` after
     /// it: otherwise a span with a time in the future would keep the journal from being trimmed.
     Ended { ahead_ms: i64 },
-    /// The first of the ended windows, where all of them would make batches that are too large.
+    /// Only the oldest ended windows, up to the watermark. It is used if all ended windows together
+    /// would make batches that are too large.
     FirstPart,
     /// All windows, since the producer's process has ended.
     All,
@@ -220,7 +223,9 @@ impl DefinitionsRecord {
     fn encode(&self, w: &mut Writer) {
         w.fixed(self.producer.to_bytes());
         w.varint_u64(self.layouts.len() as u64);
-        self.layouts.iter().for_each(|layout| layout.encode(w));
+        for layout in &self.layouts {
+            layout.encode(w);
+        }
         w.varint_u64(self.groups.len() as u64);
         for GroupDefinition { number, tenant, group } in &self.groups {
             w.varint_u64(number.0.into());
@@ -268,8 +273,12 @@ impl RequestHeader {
         w.varint_u64(self.arrival_ns);
         w.varint_u64(self.uptime.0);
         let TraceResponse { accepted, late, future } = self.answer;
-        [accepted, late, future].into_iter().for_each(|spans| w.varint_u64(spans));
-        self.offset.iter().for_each(|offset| offset.encode(w));
+        for spans in [accepted, late, future] {
+            w.varint_u64(spans);
+        }
+        if let Some(offset) = &self.offset {
+            offset.encode(w);
+        }
     }
 
     fn decode(r: &mut Reader<'_>, kind: u8) -> Result<Self, DecodeError> {
@@ -281,7 +290,7 @@ impl RequestHeader {
             arrival_ns: r.varint()?,
             uptime: Uptime(r.varint()?),
             answer: TraceResponse { accepted: r.varint()?, late: r.varint()?, future: r.varint()? },
-            offset: (kind == REQUEST_WITH_OFFSET).then(|| SourceOffset::decode(r)).transpose()?,
+            offset: if kind == REQUEST_WITH_OFFSET { Some(SourceOffset::decode(r)?) } else { None },
         })
     }
 }
@@ -321,16 +330,23 @@ impl JournalCheckpoint {
             encode_last_seqs(last_seqs, w);
         }
         w.varint(self.unstored.len() as u64);
-        self.unstored.iter().for_each(|at| w.varint(at.0));
-        self.offsets.iter().for_each(|offset| offset.encode(w));
+        for at in &self.unstored {
+            w.varint(at.0);
+        }
+        for offset in &self.offsets {
+            offset.encode(w);
+        }
     }
 
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let producers =
             (0..r.varint()?).map(|_| ProducerCheckpoint::decode(r)).collect::<Result<_, _>>()?;
         let unstored = (0..r.varint()?).map(|_| r.varint().map(Index)).collect::<Result<_, _>>()?;
-        let offsets = std::iter::from_fn(|| (!r.is_empty()).then(|| SourceOffset::decode(r)));
-        Ok(JournalCheckpoint { producers, unstored, offsets: offsets.collect::<Result<_, _>>()? })
+        let mut offsets = Vec::new();
+        while !r.is_empty() {
+            offsets.push(SourceOffset::decode(r)?);
+        }
+        Ok(JournalCheckpoint { producers, unstored, offsets })
     }
 }
 
@@ -392,8 +408,8 @@ fn batch_counts(r: &mut Reader<'_>) -> Result<BTreeMap<ShardId, u32>, DecodeErro
 
 fn encode_bits(bits: &[bool], w: &mut Writer) {
     w.varint_u64(bits.len() as u64);
-    for of_byte in bits.chunks(8) {
-        w.u8(of_byte.iter().rfold(0, |byte, bit| byte << 1 | u8::from(*bit)));
+    for chunk in bits.chunks(8) {
+        w.u8(chunk.iter().rfold(0, |byte, bit| byte << 1 | u8::from(*bit)));
     }
 }
 
@@ -409,7 +425,9 @@ fn decode_bits(r: &mut Reader<'_>) -> Result<Vec<bool>, DecodeError> {
 
 fn encode_last_seqs(last_seqs: &LastSeqs, w: &mut Writer) {
     w.varint(last_seqs.len() as u64);
-    last_seqs.iter().for_each(|seq| w.varint(seq.0));
+    for seq in last_seqs {
+        w.varint(seq.0);
+    }
 }
 
 fn decode_last_seqs(r: &mut Reader<'_>) -> Result<LastSeqs, DecodeError> {
@@ -431,7 +449,7 @@ mod tests {
         let flush = |scope| {
             let last_seqs = last_seqs.clone();
             let batches = batches.clone();
-            let known_series = Vec::from_iter((0..9).map(|at| at % 4 == 0));
+            let known_series: Vec<_> = (0..9).map(|at| at % 4 == 0).collect();
             FlushRecord { producer, scope, watermark_ms: -1, last_seqs, known_series, batches }
         };
         let checkpoint =

@@ -27,8 +27,9 @@ pub(crate) async fn replay(
     dedup: &Dedup,
 ) -> Result<Replayed, EdgeError> {
     let mut replayed = Replayed::default();
-    let damaged = recovered.damaged.iter().filter(|damage| damage.from < damage.to);
-    let mut damaged = Vec::from_iter(damaged).into_iter().peekable();
+    let damaged: Vec<_> =
+        recovered.damaged.iter().filter(|damage| damage.from < damage.to).collect();
+    let mut damaged = damaged.into_iter().peekable();
     let mut reader = log.read_from(log.first_index());
     while let Some((at, bytes)) = reader.next().await? {
         while damaged.next_if(|damage| damage.to <= at).is_some() {
@@ -49,7 +50,9 @@ pub(crate) async fn replay(
         }
         replayed.unstored.retain(|flush, _| journal_state.is_unstored(*flush));
     }
-    damaged.for_each(|_| journal_state.skip_damage());
+    for _ in damaged {
+        journal_state.skip_damage();
+    }
     journal_state.end_replay();
     Ok(replayed)
 }

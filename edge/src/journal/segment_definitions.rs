@@ -26,7 +26,7 @@ pub(crate) struct SegmentDefinitions {
 pub(crate) struct PendingDefinitions {
     slots: Vec<GroupIndex>,
     layouts: Vec<Layout>,
-    /// Approximate size of their definitions, in bytes.
+    /// The approximate size of the pending groups' definitions, in bytes.
     pub(crate) bytes: usize,
 }
 
@@ -47,7 +47,8 @@ impl SegmentDefinitions {
         self.layouts.clear();
     }
 
-    /// Adds the layout and the groups of a request, unless the segment defines them.
+    /// Adds a request's layout and groups to `pending`, unless the current segment defines them
+    /// already.
     pub(crate) fn require(
         &mut self,
         request: &RequestDeltas,
@@ -106,14 +107,14 @@ impl SegmentDefinitions {
     }
 }
 
-fn bytes(of: &Definition<'_>) -> usize {
-    FIXED_BYTES + of.tenant.as_str().len() + of.encoded.len()
+fn bytes(definition: &Definition<'_>) -> usize {
+    FIXED_BYTES + definition.tenant.as_str().len() + definition.encoded.len()
 }
 
-fn group_definition(of: &Definition<'_>) -> GroupDefinition {
-    let group = Group::decode(&mut Reader::new(of.encoded));
+fn group_definition(definition: &Definition<'_>) -> GroupDefinition {
+    let group = Group::decode(&mut Reader::new(definition.encoded));
     let group = group.expect("the group table holds valid encodings");
-    GroupDefinition { number: of.number, tenant: of.tenant.clone(), group }
+    GroupDefinition { number: definition.number, tenant: definition.tenant.clone(), group }
 }
 
 #[cfg(test)]

@@ -70,12 +70,14 @@ impl OpenWindows {
     pub(crate) fn series(&self) -> Vec<SampleRow<'_>> {
         let count = self.samples.iter().map(|request| request.rows().len()).sum();
         let mut series = Vec::with_capacity(count);
-        self.samples.iter().for_each(|request| series.extend(request.rows()));
+        for request in &self.samples {
+            series.extend(request.rows());
+        }
         series
     }
 
-    /// The number of batches that a flush needs, by shard. `series` are those of [`Self::series`],
-    /// of which the known ones are marked.
+    /// The number of batches that a flush needs, by shard. `series` is the result of
+    /// [`Self::series`], with `is_known` set where the shard has the labels.
     pub(crate) fn batch_counts(
         &self,
         scope: FlushScope,
@@ -160,7 +162,8 @@ mod tests {
         assert_eq!(part, Some(WindowEnd(10_000)), "one window is always taken");
         assert_eq!(open.deltas().part(1 << 20, WindowEnd(i64::MIN), WindowEnd(20_000)), None);
         let taken = open.take(FlushScope::FirstPart, 10_000);
-        let ends = |of: &WindowDeltas| of.window_ends().map(|end| end.0).collect::<Vec<_>>();
+        let ends =
+            |deltas: &WindowDeltas| deltas.window_ends().map(|end| end.0).collect::<Vec<_>>();
         assert_eq!(
             (ends(&taken.deltas), ends(open.deltas())),
             (vec![10_000], vec![20_000, 600_000])
@@ -169,16 +172,16 @@ mod tests {
 
     #[test]
     fn restored_windows_are_the_same_as_if_they_had_stayed_open() {
-        let mut all = OpenWindows::default();
+        let mut together = OpenWindows::default();
         let mut earlier = OpenWindows::default();
         let mut later = OpenWindows::default();
         for (at, ends) in [(5, [10_000, 20_000]), (6, [20_000, 30_000])] {
-            merge(&mut all, at, &ends);
+            merge(&mut together, at, &ends);
             merge(if at == 5 { &mut earlier } else { &mut later }, at, &ends);
         }
         later.absorb(earlier);
-        assert_eq!(later.first, all.first);
-        assert_eq!(later.deltas().len(), all.deltas().len());
+        assert_eq!(later.first, together.first);
+        assert_eq!(later.deltas().len(), together.deltas().len());
     }
 
     #[test]

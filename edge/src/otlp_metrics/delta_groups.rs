@@ -10,18 +10,19 @@ use tributary_otlp::{BucketCount, GroupTable, Interned, Observation, RequestDelt
 
 use crate::remote_write::{MAX_NAME_CHARS, SeriesChecks};
 
-/// A counter has one group. A histogram has one for each explicit bucket, or for each of its parts
-/// if it is exponential.
+/// The groups to which one data point adds, with their increments. A counter has one group. A
+/// histogram has one for each explicit bucket, or for each of its parts if it is exponential.
 #[derive(Default)]
 pub(super) struct DeltaGroups<'a> {
-    /// The name of the last series, for errors.
+    /// The metric name of the last added series, for error messages.
     metric: &'a str,
     /// The id and the encoding of each group.
     wanted: Vec<(GroupId, Vec<u8>)>,
     increments: Vec<Increment>,
 }
 
-/// What a group gets. It is made of integers, so that sums do not depend on their order.
+/// The value that a data point adds to one group. It consists of integers, so that sums do not
+/// depend on their order.
 enum Increment {
     Amount(Amount),
     /// The buckets of a page, each as its index and its count, which is not zero.
@@ -122,14 +123,15 @@ impl<'a> DeltaGroups<'a> {
 
     fn reject(&self, reason: &'static str, problem: &str, checks: &mut SeriesChecks<'_>) {
         checks.rejected.add(reason, 1, || {
-            let metric = String::from_iter(self.metric.chars().take(MAX_NAME_CHARS));
+            let metric: String = self.metric.chars().take(MAX_NAME_CHARS).collect();
             format!("{problem}, in the metric {metric:?}")
         });
     }
 }
 
 impl Increment {
-    /// Returns `None` if a number is out of range.
+    /// Converts a part of an exponential histogram. Returns `None` if one of its numbers is out of
+    /// range.
     fn from_part(part: HistogramPart) -> Option<Self> {
         match part {
             HistogramPart::Total(total) => Amount::from_float(total).map(Increment::Amount),

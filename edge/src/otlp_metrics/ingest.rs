@@ -13,13 +13,14 @@ use crate::input::tenants::EdgeTenant;
 use crate::input::traces::NewRequest;
 use crate::remote_write::SeriesChecks;
 
-/// A request that cannot be read has cost work too. It counts against the tenant's rate as if it
-/// had consisted of buckets.
+/// The bytes of a malformed request that count as one sample against the tenant's rate. Such a
+/// request has cost work too, and is charged as if it had consisted of buckets.
 const BUCKET_BYTES: u64 = 16;
 
 impl EdgeHandle {
-    /// The samples are written first, since writing them is idempotent. Once the deltas are
-    /// durable, a retry is recognised.
+    /// Translates a request with OTLP metrics, and reserves capacity for its journal records. The
+    /// commit writes the samples first, since that is idempotent. Once the deltas are durable, a
+    /// retry is recognised.
     pub(crate) fn prepare_metrics(
         &self,
         request: &ExportRequest,
@@ -70,8 +71,9 @@ impl EdgeHandle {
             for (reason, count, problem) in rejected.iter() {
                 sender.account.reject(reason, count, problem);
             }
-            let partial = |message| PartialSuccess { rejected: rejected_points, message };
-            Ok(rejected.message().map(partial))
+            Ok(rejected
+                .message()
+                .map(|message| PartialSuccess { rejected: rejected_points, message }))
         };
         Ok(Prepared {
             items,

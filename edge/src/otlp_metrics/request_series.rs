@@ -22,7 +22,7 @@ use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 const PART_BYTES: usize = 8 << 20;
 
 pub(crate) struct RequestSeries {
-    /// Each part is for a journal record of its own.
+    /// The request's samples, divided into parts that each get their own journal record.
     pub(crate) samples: Vec<RequestSamples>,
     pub(crate) deltas: RequestDeltas,
     pub(crate) rejected: Rejected,
@@ -36,8 +36,9 @@ struct Collector<'a> {
     layout: &'a Layout,
     now_ms: i64,
     full_parts: Vec<RequestSamples>,
-    /// The current part, and the size of the points since it began.
+    /// The part of the samples that is being filled.
     samples: RequestSamplesBuilder,
+    /// The size of the points that were added since the current part began, in bytes.
     part_bytes: usize,
     deltas: RequestDeltas,
     /// The index of each window in `deltas`.
@@ -141,20 +142,20 @@ impl SeriesSink for Collector<'_> {
             if metric.is_empty() {
                 return format!("{problem}{advice}");
             }
-            let metric = String::from_iter(metric.chars().take(MAX_NAME_CHARS));
+            let metric: String = metric.chars().take(MAX_NAME_CHARS).collect();
             format!("{problem}, in the metric {metric:?}{advice}")
         });
     }
 }
 
 impl Collector<'_> {
-    fn add_samples(&mut self, time_ms: i64, series: &[PointSeries<'_>]) -> bool {
+    fn add_samples(&mut self, time_ms: i64, point_series: &[PointSeries<'_>]) -> bool {
         let mut has_all = true;
-        for one in series {
-            let mut labels = one.labels();
-            let sample = (time_ms, one.value.map_or(SampleValue::STALE, SampleValue::from));
+        for series in point_series {
+            let mut labels = series.labels();
+            let sample = (time_ms, series.value.map_or(SampleValue::STALE, SampleValue::from));
             if self.checks.add(&mut self.samples, &mut labels, &[sample]) {
-                self.checks.add_exemplars(&mut self.samples, &labels, one.exemplars);
+                self.checks.add_exemplars(&mut self.samples, &labels, series.exemplars);
             } else {
                 has_all = false;
             }
@@ -164,20 +165,20 @@ impl Collector<'_> {
 
     /// Adds all series of a point or none, because the buckets of a histogram would otherwise
     /// disagree for ever.
-    fn add_deltas(&mut self, window: WindowEnd, series: &[PointSeries<'_>]) -> bool {
+    fn add_deltas(&mut self, window: WindowEnd, point_series: &[PointSeries<'_>]) -> bool {
         let mut groups = DeltaGroups::default();
-        for one in series {
+        for series in point_series {
             // Other senders may go on adding to the series.
-            let Some(value) = one.value else { return true };
-            if !groups.add(one.labels(), value, &mut self.checks) {
+            let Some(value) = series.value else { return true };
+            if !groups.add(series.labels(), value, &mut self.checks) {
                 return false;
             }
         }
         let Some(interned) = groups.intern(self.groups, &mut self.checks) else { return false };
         let window = *self.windows.entry(window).or_insert_with(|| self.deltas.add_window(window));
         groups.write(&interned, window, self.layout, &mut self.deltas);
-        for one in series.iter().filter(|one| !one.exemplars.is_empty()) {
-            self.checks.add_exemplars(&mut self.samples, &one.labels(), one.exemplars);
+        for series in point_series.iter().filter(|series| !series.exemplars.is_empty()) {
+            self.checks.add_exemplars(&mut self.samples, &series.labels(), series.exemplars);
         }
         true
     }

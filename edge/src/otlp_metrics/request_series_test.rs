@@ -61,14 +61,13 @@ fn a_tenant_promotes_and_drops_and_the_edge_adds_its_labels() {
     let series =
         read(rules, json!([sum("orders", 2, points.clone()), sum("noise", 2, points)])).unwrap();
     let text = |labels: Labels| {
-        Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value}"))).join(" ")
+        labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(
-        Vec::from_iter(
-            series.samples[0]
-                .rows()
-                .map(|row| text(Labels::decode(&mut Reader::new(row.labels)).unwrap()))
-        ),
+        series.samples[0]
+            .rows()
+            .map(|row| text(Labels::decode(&mut Reader::new(row.labels)).unwrap()))
+            .collect::<Vec<_>>(),
         [
             "__name__=orders_total a_b=1;2 exported_region=own host_name=a job=shop/cart region=eu",
             "__name__=__metadata__ metric=orders_total type=counter",
@@ -94,8 +93,8 @@ fn a_start_time_adds_no_sample_and_an_ended_counter_gets_a_stale_marker() {
     let start_ns = NOW_NS - 60_000_000_000;
     let point = |flags: u32| json!({"startTimeUnixNano": start_ns, "timeUnixNano": NOW_NS, "asDouble": 5e9, "flags": flags});
     let series = read(json!({}), json!([sum("sent", 2, json!([point(0), point(1)]))])).unwrap();
-    let points =
-        Vec::from_iter(series.samples[0].rows().take(2).flat_map(|row| row.points).cloned());
+    let points: Vec<_> =
+        series.samples[0].rows().take(2).flat_map(|row| row.points).cloned().collect();
     assert_eq!(points, [(NOW_MS, 5e9.into()), (NOW_MS, SampleValue::STALE)]);
 }
 
@@ -113,13 +112,13 @@ fn deltas_are_exact_from_trillionths_to_the_largest_integer_and_never_negative()
         .map(|(field, value)| json!({"timeUnixNano": NOW_NS, field: value}))
         .collect();
     let series = read(json!({}), json!([sum("a", 1, points)])).unwrap();
-    let sums = Vec::from_iter(series.deltas.cells.iter().map(|cell| Amount(cell.sum)));
+    let sums: Vec<_> = series.deltas.cells.iter().map(|cell| Amount(cell.sum)).collect();
     assert_eq!(sums, [Amount(75), Amount::from_whole(i64::MAX as u64)]);
     assert_eq!(series.rejected_points, 3);
 }
 
 fn histogram(name: &str, buckets: u32) -> Value {
-    let numbers = Vec::from_iter(0..buckets);
+    let numbers: Vec<_> = (0..buckets).collect();
     json!({"name": name, "histogram": {"aggregationTemporality": 1, "dataPoints": [{"timeUnixNano": NOW_NS, "count": u64::from(buckets).pow(2), "explicitBounds": numbers, "bucketCounts": numbers}]}})
 }
 
@@ -140,7 +139,7 @@ fn a_point_that_would_grow_into_gigabytes_is_rejected_alone() {
         (histogram(&"a".repeat(200_000), 1), "otlp_point_bytes"),
     ] {
         let series = read(json!({}), json!([metric, good])).unwrap();
-        assert_eq!(Vec::from_iter(series.rejected.iter().map(|(reason, ..)| reason)), [limit]);
+        assert_eq!(series.rejected.iter().map(|(reason, ..)| reason).collect::<Vec<_>>(), [limit]);
         assert_eq!((series.rejected_points, series.samples.len()), (1, 1));
     }
 }

@@ -8,9 +8,10 @@ use tributary_otlp::metrics::Translator;
 use tributary_receivers::{IngestError, MemoryLimits};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The metadata of a metric is stored once in this time, although each request repeats it.
+/// The interval at which a metric's metadata is stored, although each request repeats it.
 const DESCRIBE_EVERY_MS: i64 = 600_000;
-/// The most metadata series of a tenant in that time. Further metrics are stored without metadata.
+/// The maximum number of metrics whose metadata is stored for one tenant in one interval. Further
+/// metrics are stored without metadata.
 const MAX_DESCRIBED: usize = 10_000;
 
 pub(crate) struct TenantMetrics {
@@ -26,14 +27,15 @@ impl TenantMetrics {
         TenantMetrics { translator, memory_limits, described: Mutex::default() }
     }
 
-    /// The most that one request may become. On an edge with little memory it is lower, since a
-    /// request that can never fit would be sent again for ever.
+    /// The limit on the decoded size of one request. On an edge with little memory it is lower,
+    /// since a request that can never fit would be retried for ever.
     pub(super) fn decoded_limit(&self) -> Limit {
         let allowed = Limit::OTLP_DECODED_BYTES.allowed.min(self.memory_limits.soft_bytes / 2);
         Limit::OTLP_DECODED_BYTES.set_to(Some(allowed as u64))
     }
 
-    /// The end of the message for points that are rejected for this reason.
+    /// The advice that ends the error message for points that are rejected for this reason. It may
+    /// be empty.
     pub(super) fn advice(&self, reason: &str) -> &'static str {
         if reason != Limit::OTLP_DECODED_BYTES.name {
             ""
@@ -50,7 +52,8 @@ impl TenantMetrics {
         IngestError::Memory { used_bytes, limit_bytes: self.memory_limits.soft_bytes }
     }
 
-    /// Whether a metric's metadata needs a sample now. It then counts as having one.
+    /// Returns whether a metric's metadata has to be stored now, and if so, records it as stored
+    /// for the current interval.
     pub(super) fn is_due(&self, metric: &str, now_ms: i64) -> bool {
         let (period, described) = &mut *self.described.lock();
         if std::mem::replace(period, now_ms / DESCRIBE_EVERY_MS) != *period {

@@ -15,17 +15,19 @@ use tributary_otlp::metrics::Temporality;
 /// The number of characters of a metric's name that an error quotes.
 pub(crate) const MAX_NAME_CHARS: usize = 200;
 
-/// The checks for one request.
+/// Checks the series and samples of one request against the tenant's limits, and counts those that
+/// it rejects.
 pub struct SeriesChecks<'a> {
     account: &'a Account,
     limits: SeriesLimits,
     now_ms: i64,
-    /// The earliest times for a sample and for a delta.
+    /// The earliest timestamp that is accepted for a sample.
     oldest_sample_ms: i64,
+    /// The earliest timestamp that is accepted for a delta.
     oldest_delta_ms: i64,
     pub(crate) rejected: Rejected,
-    /// The series that this request has made active. They are forgotten unless it is read to its
-    /// end.
+    /// The series that this request has made active. They are made inactive again unless the
+    /// request is read to its end.
     new_series: Vec<SeriesId>,
 }
 
@@ -34,7 +36,7 @@ pub struct SeriesChecks<'a> {
 pub struct Rejected(BTreeMap<&'static str, (u64, String)>);
 
 impl<'a> SeriesChecks<'a> {
-    /// `retention` is how long the tenant's samples are kept.
+    /// Creates the checks for one request. `retention` is how long the tenant's samples are kept.
     pub fn new(account: &'a Account, limits: &Limits, now_ms: i64, retention: Duration) -> Self {
         // Idle series are forgotten by this call, which frees capacity for those of the request.
         account.count_active_series();
@@ -64,7 +66,8 @@ impl<'a> SeriesChecks<'a> {
         points.retain(|(time_ms, _)| self.is_storable(*time_ms, Temporality::Cumulative, 1));
     }
 
-    /// Checks the time of this many samples.
+    /// Returns whether a timestamp is within the retention and not too far ahead. If it is not,
+    /// `samples` samples are counted as rejected.
     #[inline]
     pub(crate) fn is_storable(
         &mut self,
@@ -98,8 +101,10 @@ impl<'a> SeriesChecks<'a> {
         let added = samples.add_if(labels, points, |id, labels, bytes| {
             self.limits.check(labels, bytes)?;
             let Some(limit) = self.limits.active_series else { return Ok(()) };
-            let is_new = self.account.admit_series(id, limit);
-            is_new.map(|is_new| self.new_series.extend(is_new.then_some(id)))
+            if self.account.admit_series(id, limit)? {
+                self.new_series.push(id);
+            }
+            Ok::<_, LimitExceeded>(())
         });
         if let Err(over) = added {
             self.rejected.add(over.limit.name, points.len() as u64, || describe(over, labels));
@@ -107,12 +112,14 @@ impl<'a> SeriesChecks<'a> {
         added.is_ok()
     }
 
-    /// Checks the labels of a series that does not count as an active one.
+    /// Returns whether a series' labels are within the limits, and counts a rejection if not. The
+    /// series is not counted as active.
     pub(crate) fn allows(&mut self, labels: &[(&str, &str)], bytes: usize) -> bool {
-        let checked = self.limits.check(labels, bytes);
-        checked
-            .map_err(|over| self.rejected.add(over.limit.name, 1, || describe(over, labels)))
-            .is_ok()
+        if let Err(over) = self.limits.check(labels, bytes) {
+            self.rejected.add(over.limit.name, 1, || describe(over, labels));
+            return false;
+        }
+        true
     }
 
     /// Adds the exemplars of a series, which count as a second active series.
@@ -143,7 +150,7 @@ impl<'a> SeriesChecks<'a> {
 
 /// Says which metric exceeds a limit, and which of its labels if a value is too long.
 fn describe(over: LimitExceeded, labels: &[(&str, &str)]) -> String {
-    let quoted = |text: &str| String::from_iter(text.chars().take(MAX_NAME_CHARS));
+    let quoted = |text: &str| text.chars().take(MAX_NAME_CHARS).collect::<String>();
     let metric = labels.iter().find(|(name, _)| *name == METRIC_NAME);
     let metric = quoted(metric.map_or("", |(_, value)| value));
     match labels.iter().find(|(_, value)| value.len() == over.found) {
@@ -189,6 +196,9 @@ impl Rejected {
         for (_, count, problem) in self.iter() {
             let _ = write!(message, "{count} samples were rejected: {problem}; ");
         }
-        (!message.is_empty()).then(|| message + "all other samples were stored")
+        if message.is_empty() {
+            return None;
+        }
+        Some(message + "all other samples were stored")
     }
 }

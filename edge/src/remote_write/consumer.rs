@@ -20,7 +20,8 @@ use crate::input::ingest::{EdgeHandle, SampleDelivery};
 use crate::input::rate_charge::RateCharge;
 use crate::input::tenants::EdgeTenant;
 
-/// The requests that are decoded at the same time. Further ones wait in a fair queue by tenant.
+/// The maximum number of requests that are decoded at the same time. Further ones wait in a fair
+/// queue by tenant.
 const MAX_DECODING: usize = 8;
 
 /// Writes the samples of remote write requests to an edge's journal.
@@ -78,7 +79,7 @@ impl RemoteWrite {
         RemoteWrite { edge, elections, decoding }
     }
 
-    /// Returns the samples of a request, and the reservation that covers them.
+    /// Decodes a request. Returns its samples, and the memory reservation that covers them.
     async fn decode(
         &self,
         sender: &EdgeTenant,

@@ -13,12 +13,13 @@ use super::checks::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 use super::message::{BadMessage, WriteMessage};
 use super::series_reader::{BadSeries, Replica, SeriesReader};
 
-/// The memory of a series without its labels and points.
+/// The memory of a series without its labels and points, in bytes.
 const SERIES_OVERHEAD_BYTES: usize = 48;
 /// The most memory that is allocated for labels before they are read, in bytes.
 const MAX_RESERVED_LABEL_BYTES: usize = 2 << 20;
 
-/// The rules by which the series of one request are stored.
+/// Decodes the series of one request, and applies the tenant's limits, HA deduplication and the
+/// external labels.
 pub struct Decoder<'a> {
     pub checks: SeriesChecks<'a>,
     pub ha_labels: &'a HaLabels,
@@ -34,7 +35,7 @@ pub struct Verdicts<'a>(pub BTreeMap<Replica<'a>, Verdict>);
 pub enum Verdict {
     /// The series are stored without the replica's label.
     Store,
-    /// Another replica is elected.
+    /// The series are dropped, because another replica of the pair is elected.
     Deduplicate,
     /// The series are rejected, because the tenant has too many pairs.
     TooManyPairs,
@@ -43,7 +44,7 @@ pub enum Verdict {
 /// A decoded request. Metadata is left out.
 pub struct Decoded {
     pub samples: RequestSamples,
-    /// The most memory that `samples` can have, in bytes.
+    /// An upper bound of the memory of `samples`, in bytes.
     pub memory_bytes: usize,
     /// The size that has counted against `write_decoded_bytes`.
     pub decoded_bytes: usize,
@@ -51,7 +52,7 @@ pub struct Decoded {
     pub rejected: Rejected,
 }
 
-/// The series of a request so far.
+/// The samples and sizes of the series that were decoded from a request so far.
 struct Progress {
     samples: RequestSamplesBuilder,
     deduplicated: SampleCounts,
@@ -62,7 +63,8 @@ struct Progress {
 }
 
 impl<'a> Verdicts<'a> {
-    /// The verdicts for a request that takes no part in elections.
+    /// Returns verdicts that store the series of all these replicas, for a request that takes no
+    /// part in elections.
     pub fn store_all(replicas: impl IntoIterator<Item = Replica<'a>>) -> Self {
         Verdicts(replicas.into_iter().map(|replica| (replica, Verdict::Store)).collect())
     }
@@ -163,7 +165,7 @@ impl<'a> Decoder<'a> {
             let Some(metric) = reader.label(METRIC_NAME) else {
                 return format!("a series is invalid: {error}");
             };
-            let metric = String::from_iter(metric.chars().take(MAX_NAME_CHARS));
+            let metric: String = metric.chars().take(MAX_NAME_CHARS).collect();
             format!("a series of the metric {metric:?} is invalid: {error}")
         });
     }
@@ -191,7 +193,8 @@ impl Progress {
     }
 }
 
-/// The number of days that have points, if they are in order. Otherwise it is higher.
+/// The number of distinct days that have points. If the points are out of order, the result may be
+/// too high.
 fn days(points: &[Point]) -> usize {
     let day = |(time_ms, _): &Point| day_of(*time_ms);
     1 + points.windows(2).filter(|pair| day(&pair[0]) != day(&pair[1])).count()

@@ -35,7 +35,7 @@ fn sample_at(time_ms: i64) -> Vec<u8> {
 
 fn version_1(labels: &[(&str, &str)], rest: &[u8]) -> Vec<u8> {
     let labels = labels.iter().flat_map(|(name, value)| label(name, value));
-    field(1, Vec::from_iter(labels.chain(rest.iter().copied())))
+    field(1, labels.chain(rest.iter().copied()).collect::<Vec<_>>())
 }
 
 fn version_2(symbols: &[&str], references: &[u32], rest: &[u8]) -> Vec<u8> {
@@ -85,7 +85,11 @@ fn read(format: WriteFormat, message: &[u8]) -> Result<(RequestSamples, String),
 }
 
 fn reasons(rejected: &Rejected) -> String {
-    Vec::from_iter(rejected.iter().map(|(reason, count, _)| format!("{count} {reason}"))).join(", ")
+    rejected
+        .iter()
+        .map(|(reason, count, _)| format!("{count} {reason}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn exceeded_limit(format: WriteFormat, message: &[u8]) -> String {
@@ -182,8 +186,8 @@ fn bombs_are_refused() {
 #[test]
 fn series_above_a_limit_are_rejected_and_the_others_are_kept() {
     let long = "x".repeat(2049);
-    let names = Vec::from_iter((0..30).map(|n| format!("l{n}")));
-    let many = Vec::from_iter(names.iter().map(|name| (&name[..], "a")).chain([UP]));
+    let names: Vec<_> = (0..30).map(|n| format!("l{n}")).collect();
+    let many: Vec<_> = names.iter().map(|name| (&name[..], "a")).chain([UP]).collect();
     let times = [-1, NOW_MS - 400 * DAY_MS - 1, NOW_MS + 600_001, NOW_MS].map(sample_at).concat();
     let series = [
         version_1(&[UP, ("a", &long[1..])], &sample()),
@@ -202,7 +206,7 @@ fn series_above_a_limit_are_rejected_and_the_others_are_kept() {
 
 #[test]
 fn labels_count_once_for_each_day() {
-    let year = Vec::from_iter((0..360).flat_map(|day| sample_at(NOW_MS - day * DAY_MS)));
+    let year: Vec<_> = (0..360).flat_map(|day| sample_at(NOW_MS - day * DAY_MS)).collect();
     let series = version_1(&[UP, ("a", &"x".repeat(2000))], &year);
     assert!(read(VERSION_1, &series.repeat(10)).is_ok());
     assert!(exceeded_limit(VERSION_1, &series.repeat(100)).contains("write_decoded_bytes"));
@@ -229,7 +233,7 @@ fn only_the_series_of_replicas_beyond_the_limit_of_a_request_are_rejected() {
     let paired = |pair: usize| {
         version_1(&[UP, ("__replica__", "a"), ("cluster", &pair.to_string())], &sample())
     };
-    let message = Vec::from_iter((0..allowed + 3).chain([0]).flat_map(paired));
+    let message: Vec<_> = (0..allowed + 3).chain([0]).flat_map(paired).collect();
     let decoded = decode_for(&account(), 1000, VERSION_1, &message, &mut ()).unwrap();
     assert_eq!(decoded.samples.len(), allowed + 1);
     assert_eq!(reasons(&decoded.rejected), "3 write_ha_replicas");

@@ -53,7 +53,7 @@ impl Elections {
         Elections { cores, known: Mutex::new(known) }
     }
 
-    /// Takes note that these replicas are writing, and returns what happens to their series.
+    /// Records that these replicas are writing, and returns for each whether its series are stored.
     pub(super) async fn decide<'a>(
         &self,
         tenant: &Tenant,
@@ -106,7 +106,8 @@ impl Elections {
 }
 
 impl Known {
-    /// Returns `None` if the cores have to be asked.
+    /// Records that a replica is writing, and returns its verdict from the local copy of the
+    /// elections. Returns `None` if the cores have to be asked.
     fn observe(&mut self, tenant: &Tenant, replica: Replica<'_>, now: Instant) -> Option<Verdict> {
         if let Some(pairs) = self.tenants.get(tenant)
             && !pairs.contains_key(replica.pair)
@@ -130,14 +131,16 @@ impl Known {
         None
     }
 
-    /// The election of a new pair has expired, but counts against the tenant's limit at once.
+    /// Returns the election of a replica's pair. A new pair gets an election that has already
+    /// expired, but that counts against the tenant's limit at once.
     fn election(&mut self, tenant: &Tenant, replica: Replica<'_>, now: Instant) -> &mut Election {
         let pairs = self.tenants.entry(tenant.clone()).or_default();
         let new = Election { replica: String::new(), expires_at: now, renew_at: now };
         pairs.entry(replica.pair.to_owned()).or_insert(new)
     }
 
-    /// An expired election is as good as none, so no decision changes.
+    /// Removes the elections of pairs that have stopped writing. They have expired, so no verdict
+    /// changes.
     fn forget_idle_pairs(&mut self, now: Instant) {
         if now < self.forget_at {
             return;
@@ -151,7 +154,7 @@ impl Known {
 }
 
 impl Election {
-    /// Takes over the decision of the cores.
+    /// Adopts the result of the cores' election, and returns the verdict for `sender`.
     fn follow(&mut self, elected: ElectedReplica, sender: Replica<'_>, now: Instant) -> Verdict {
         let is_elected = elected.replica == sender.name;
         let unheard_for = if is_elected { Duration::ZERO } else { elected.age() };
@@ -161,7 +164,8 @@ impl Election {
         if is_elected { Verdict::Store } else { Verdict::Deduplicate }
     }
 
-    /// Decides without the cores. Another request may have done so while this one has waited.
+    /// Elects a replica locally because no core has responded, and returns the verdict for
+    /// `sender`. Another request may have elected one while this request waited.
     fn decide_alone(&mut self, tenant: &Tenant, sender: Replica<'_>, now: Instant) -> Verdict {
         if self.replica != sender.name {
             if now < self.expires_at {

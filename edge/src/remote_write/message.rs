@@ -11,13 +11,14 @@ use tributary_runtime::off_runtime_if_large;
 
 use super::series_reader::{Replica, SeriesReader};
 
-/// The work of reading a series, even an empty one, as a number of bytes.
+/// The work of reading a series, even an empty one, expressed in bytes for the tenant's rate limit.
 const SERIES_WORK_BYTES: usize = 64;
 
 /// A decompressed message whose series have not been read yet.
 pub struct WriteMessage<'a> {
     bytes: &'a [u8],
-    /// The texts to which the labels of version 2.0 refer. One that is not UTF-8 is `None`.
+    /// The symbol table to which the labels of version 2.0 refer, or `None` in version 1.0. A
+    /// symbol that is not UTF-8 is `None`.
     symbols: Option<Vec<Option<&'a str>>>,
 }
 
@@ -63,7 +64,8 @@ pub fn decompress(
     Ok(message)
 }
 
-/// The size that a body states for its message, or the largest one if it states none.
+/// The decompressed size that a body states in its header, or the maximum allowed size if it states
+/// none.
 pub(super) fn decompressed_bytes(format: WriteFormat, body: &[u8]) -> Result<usize, IngestError> {
     let bytes = if format.is_zstd {
         let stated = zstd::zstd_safe::get_frame_content_size(body);
@@ -132,7 +134,7 @@ impl<'a> WriteMessage<'a> {
         self.bytes.len()
     }
 
-    /// The work of reading the message, as a number of bytes.
+    /// The work of reading the message, expressed in bytes for the tenant's rate limit.
     pub(super) fn work_bytes(&self) -> usize {
         let mut bytes = self.bytes.len();
         // A broken message is reported when it is decoded.

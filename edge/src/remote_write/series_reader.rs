@@ -15,14 +15,14 @@ use tributary_receivers::SampleCounts;
 use super::checks::Rejected;
 
 const FLOAT: Key = Key::of(2, LENGTH);
-/// The memory of a reader for each byte that counts against the limit of one series. Its vectors
-/// grow by doubling, and exemplars are copied once more.
+/// The bytes of memory that a reader needs for each decoded byte of a series. Its vectors grow by
+/// doubling, and exemplars are copied once more.
 const MEMORY_PER_BYTE: usize = 6;
 /// The memory for each byte of a histogram while it is converted. A byte can be a bucket, which is
 /// then in three growing vectors.
 const HISTOGRAM_MEMORY_PER_BYTE: usize = 48;
-/// The largest histogram as it is sent, in bytes. It can hold 16 times the buckets that are
-/// stored, as floats.
+/// The maximum encoded size of a native histogram, in bytes. That is enough for 16 times as many
+/// buckets as are stored, as floats.
 const MAX_HISTOGRAM_BYTES: usize = 128 << 10;
 
 /// One of several Prometheus servers that write the same series.
@@ -49,15 +49,16 @@ pub(super) enum BadSeries {
 /// Reads one series after the other into the same memory.
 #[derive(Default)]
 pub(super) struct SeriesReader<'s, 'a> {
-    /// `None` in version 1.0.
+    /// The message's symbol table, or `None` in version 1.0, which has none.
     symbols: Option<&'s [Option<&'a str>]>,
     pub(super) labels: Vec<(&'a str, &'a str)>,
     pub(super) points: Vec<Point>,
     pub(super) exemplars: Vec<(i64, SampleExemplar)>,
     /// The size of the exemplars as they were read, in bytes.
     pub(super) exemplar_bytes: usize,
-    /// The decoded size of the current series so far, and of the largest one.
+    /// The decoded size of the current series so far.
     bytes: usize,
+    /// The decoded size of the largest earlier series.
     largest_bytes: usize,
 }
 
@@ -66,8 +67,8 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
         SeriesReader { symbols, ..SeriesReader::default() }
     }
 
-    /// Begins a series. Returns the size of its largest histogram as it was sent, without those
-    /// that are too large to be read.
+    /// Begins a new series, and reads its labels. Returns the encoded size of its largest
+    /// histogram, ignoring those that are too large to be read.
     pub(super) fn read_labels(&mut self, series: &'a [u8]) -> Result<usize, BadSeries> {
         self.labels.clear();
         self.points.clear();
@@ -130,7 +131,8 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
         Ok(())
     }
 
-    /// Counts the samples of a series without decoding them. A broken rest counts as one.
+    /// Counts the samples of a series without decoding them. If the encoding is malformed, the rest
+    /// counts as one float.
     pub(super) fn count_samples(&self, series: &[u8]) -> SampleCounts {
         let [histogram, exemplar] = self.histogram_and_exemplar_keys();
         let mut counts = SampleCounts::default();
@@ -147,7 +149,8 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
         counts
     }
 
-    /// The sender of the series, if the series has both labels of an HA pair.
+    /// The HA replica that has sent the current series, or `None` unless the series has both HA
+    /// labels.
     pub(super) fn ha_replica(&self, names: &HaLabels) -> Result<Option<Replica<'a>>, BadSeries> {
         if names.replica_label.is_empty() {
             return Ok(None);
@@ -158,7 +161,8 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
         Ok(Some(Replica { pair, name }))
     }
 
-    /// The value of a label. As in the stored series, the last of several counts.
+    /// The value of a label of the current series, or `None` if it is missing or empty. If a name
+    /// is repeated, the last value counts, as in the stored series.
     pub(super) fn label(&self, name: &str) -> Option<&'a str> {
         let (_, value) = *self.labels.iter().rfind(|(other, _)| *other == name)?;
         (!value.is_empty()).then_some(value)
@@ -210,7 +214,7 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
             }
             Ok(())
         })?;
-        let labels = Labels::from_pairs(BTreeMap::from_iter(labels));
+        let labels = Labels::from_pairs(labels.into_iter().collect::<BTreeMap<_, _>>());
         Ok((time_ms, SampleExemplar { value, labels }))
     }
 }
@@ -231,7 +235,9 @@ fn read_labelled<'a>(
     let mut add = |label: Option<(&'a str, &'a str)>| {
         let Some((name, value)) = label else { return Ok(()) };
         *series_bytes += size_of::<(&str, &str)>() + name.len() + value.len();
-        Limit::WRITE_SERIES_BYTES.check(*series_bytes).map(|()| labels.push((name, value)))
+        Limit::WRITE_SERIES_BYTES.check(*series_bytes)?;
+        labels.push((name, value));
+        Ok::<_, LimitExceeded>(())
     };
     // In version 2.0, references to names and values alternate.
     let mut name = None;
@@ -239,9 +245,11 @@ fn read_labelled<'a>(
         let missing = "a label refers to a symbol that the request does not have";
         let symbol = *symbols.get(reference as usize).ok_or(BadSeries::Labels(missing))?;
         let symbol = symbol.ok_or(NOT_UTF_8)?;
-        let pair = name.map(|name| (name, symbol));
-        name = pair.is_none().then_some(symbol);
-        Ok::<_, BadSeries>(pair)
+        let Some(label_name) = name.take() else {
+            name = Some(symbol);
+            return Ok(None);
+        };
+        Ok::<_, BadSeries>(Some((label_name, symbol)))
     };
     let mut rest = message;
     if symbols.is_none() {
@@ -266,18 +274,22 @@ fn read_labelled<'a>(
             (key, _) => other(key, &mut fields)?,
         }
     }
-    name.map_or(Ok(()), |_| Err(BadSeries::Labels("a label has a name and no value")))
+    if name.is_some() {
+        return Err(BadSeries::Labels("a label has a name and no value"));
+    }
+    Ok(())
 }
 
 const NOT_UTF_8: BadSeries = BadSeries::Labels("a label is not valid UTF-8");
 
-/// The keys of the fields 1 and 2 with a length, as their only byte.
+/// The one-byte protobuf key of field 1 with a length.
 const FIRST_FIELD: u8 = 0x0a;
+/// The one-byte protobuf key of field 2 with a length.
 const SECOND_FIELD: u8 = 0x12;
 
-/// The labels at the start of a message that have fewer than 128 bytes each, with their keys and
-/// lengths. Those are ASCII then, so one check for UTF-8 covers all names and values, which is
-/// several times as fast as a check of each. The result is empty if that check fails.
+/// Returns, as text, the encoded labels at the start of a message that have fewer than 128 bytes
+/// each. Their keys and lengths are ASCII, so one UTF-8 check covers all names and values, which is
+/// several times as fast as checking each. The result is empty if that check fails.
 #[inline]
 fn short_labels(message: &[u8]) -> &str {
     let mut rest = message;
@@ -289,7 +301,8 @@ fn short_labels(message: &[u8]) -> &str {
     str::from_utf8(&message[..message.len() - rest.len()]).unwrap_or_default()
 }
 
-/// Takes the first of [`short_labels`], if it consists of a name and then a value.
+/// Removes the first label from the result of [`short_labels`], and returns its name and value.
+/// Returns `None` unless it consists of exactly these two fields, in this order.
 #[inline]
 fn take_short_label<'a>(text: &mut &'a str) -> Option<(&'a str, &'a str)> {
     let field = |text: &'a str, key: u8| match *text.as_bytes() {
@@ -344,8 +357,9 @@ fn read_histogram(message: &[u8]) -> Result<Point, String> {
     let histogram = Histogram::decode(message);
     let histogram = histogram.map_err(|error| format!("a native histogram is invalid: {error}"))?;
     let counted = histogram.check_count();
-    let point = histogram.into_point().and_then(|point| counted.map(|()| point));
-    point.map_err(|error| error.to_string())
+    let point = histogram.into_point().map_err(|error| error.to_string())?;
+    counted.map_err(|error| error.to_string())?;
+    Ok(point)
 }
 
 #[cfg(test)]
@@ -380,7 +394,8 @@ mod tests {
             for message in &messages {
                 prost::encoding::bytes::encode(1, message, &mut series);
             }
-            let expected: Result<Vec<_>, _> = messages.iter().map(|one| label(one)).collect();
+            let expected: Result<Vec<_>, _> =
+                messages.iter().map(|message| label(message)).collect();
             let mut labels = Vec::new();
             let read = read_labelled(&series, None, &mut labels, &mut 0, |key, fields| fields.skip(key));
             prop_assert_eq!(read.ok().map(|()| labels), expected.ok());

@@ -20,14 +20,15 @@ use crate::error::EdgeError;
 use crate::journal::flush::FlushedBatches;
 use crate::journal::record::{FlushScope, Record};
 
-/// Windows that end more than this many widths after the watermark are flushed at once, not when
-/// they are over.
+/// How far ahead of the watermark a window may end and still stay open, in window widths. A window
+/// that ends later is flushed at once.
 const AHEAD_WINDOWS: i64 = 3;
 
 /// Messages that are to be added to the outbox, by shard.
 pub(super) type ByShard = BTreeMap<ShardId, Vec<ProducerMessage>>;
 
-/// How long exemplars wait until their traces are kept for good. Requests wait meanwhile too.
+/// The longest time for which exemplars wait until the decision to keep their traces is durable.
+/// Requests wait meanwhile too.
 const KEEP_TRACES_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 impl Sequencer {
@@ -142,7 +143,9 @@ impl Sequencer {
             *flushed_bytes += flushed.iter().map(|batch| batch.payload.len()).sum::<usize>();
         }
         if let Some(queue) = &self.copy_queue {
-            flushed.iter().for_each(|batch| queue.push(ProducerMessage::Batch(batch.clone())));
+            for batch in &flushed {
+                queue.push(ProducerMessage::Batch(batch.clone()));
+            }
         }
         self.unstored.insert(at, by_shard(flushed));
         if injected_bugs::is(InjectedBug::TrimBeforeApply) {
@@ -178,7 +181,8 @@ impl Sequencer {
         Ok(())
     }
 
-    /// Gives the senders the newest watermark and exemplars, which are not stored.
+    /// Passes the newest watermark and exemplars to the shard senders. Neither goes through the
+    /// outbox.
     pub(super) async fn publish_latest(&mut self) {
         let Some(producer) = self.current else { return };
         if let Some(batch_bytes) = self.flushed_bytes.as_mut().map(std::mem::take) {
@@ -211,7 +215,7 @@ impl Sequencer {
                 latest.has_closed_earlier = has_closed_earlier;
             });
         }
-        if let Some(queue) = self.copy_queue.as_ref().filter(|_| has_closed_earlier) {
+        if has_closed_earlier && let Some(queue) = &self.copy_queue {
             let watermark_ms = self.watermark_ms;
             queue.push(ProducerMessage::Watermark { producer, after: Seq(0), watermark_ms });
         }
@@ -219,7 +223,9 @@ impl Sequencer {
     }
 
     fn wake_senders(&self) {
-        self.senders.iter().for_each(|sender| sender.send_modify(|_| {}));
+        for sender in &self.senders {
+            sender.send_modify(|_| {});
+        }
     }
 
     /// Flushes what old producers left open, and closes them.
@@ -235,8 +241,9 @@ impl Sequencer {
         }
     }
 
-    /// The shards get the first watermark of this process before the others are closed, so that
-    /// there is always a producer that holds the completeness time back.
+    /// Flushes the producers of earlier processes, and adds the messages that close them to the
+    /// outbox. The shards get the first watermark of this process before those, so that some
+    /// producer always holds the completeness time back.
     async fn close(&mut self, old: &[ProducerId]) -> Result<(), EdgeError> {
         self.store_batches().await?;
         for producer in old {

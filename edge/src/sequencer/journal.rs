@@ -10,11 +10,12 @@ use super::Sequencer;
 use crate::disk_reserve::Purpose;
 use crate::journal::record::Record;
 
-/// Size of the group table, in bytes, above which segments are enlarged. Smaller definitions are
-/// cheap to repeat.
-const MANY_BYTES: u64 = 2 << 20;
-/// The journal's limit must hold at least this many segments: only whole segments can be trimmed.
-const LEAST_SEGMENTS: u64 = 8;
+/// The size of the group table above which journal segments are enlarged, in bytes. Smaller
+/// definitions are cheap to repeat in each segment.
+const LARGE_TABLE_BYTES: u64 = 2 << 20;
+/// The minimum number of segments that fit into the journal's size limit. Only whole segments can
+/// be trimmed.
+const MIN_SEGMENTS: u64 = 8;
 
 impl Sequencer {
     /// Prepares an append: if it begins a segment, all groups must be defined again, since each
@@ -32,12 +33,12 @@ impl Sequencer {
     }
 
     /// Sets the segment size so that definitions take at most a quarter of a segment, but never
-    /// above the journal's limit divided by `LEAST_SEGMENTS`.
+    /// above the journal's limit divided by `MIN_SEGMENTS`.
     fn enlarge_segments(&mut self) {
         let defined_bytes = self.groups.bytes() as u64;
-        if defined_bytes > MANY_BYTES {
-            let most_bytes = self.journal_limit_bytes / LEAST_SEGMENTS;
-            self.log.hold_at_least((4 * defined_bytes).min(most_bytes));
+        if defined_bytes > LARGE_TABLE_BYTES {
+            let max_bytes = self.journal_limit_bytes / MIN_SEGMENTS;
+            self.log.hold_at_least((4 * defined_bytes).min(max_bytes));
         }
     }
 

@@ -29,9 +29,10 @@ struct ShardSeries {
     /// A hash of each tenant, series and day. Its seed is secret, so a client cannot make two of
     /// them collide.
     hashes: HashTable<u64>,
-    /// Whether the shard has confirmed all of them.
+    /// True if the shard has confirmed all earlier batches, and so has the labels of all series in
+    /// `hashes`.
     is_confirmed: bool,
-    /// The running time at which they are forgotten next.
+    /// The edge's running time at which `hashes` is cleared next.
     forget_at: Duration,
 }
 
@@ -67,8 +68,9 @@ impl KnownSeries {
         }
     }
 
-    /// Returns whether the shard has the labels for these samples. Otherwise the flush must send
-    /// them, also if a later call for the same series returns true.
+    /// Returns whether the shard already has the labels for these samples, and remembers the series
+    /// if not. After `false` the flush must send the labels, even if a later call for the same
+    /// series returns true.
     pub(super) fn check_and_add(&mut self, row: &SampleRow<'_>) -> bool {
         let mut days = row.points.iter().map(|(time_ms, _)| day_of(*time_ms));
         let Some(day) = days.next() else { return false };
@@ -90,9 +92,12 @@ impl KnownSeries {
         false
     }
 
-    /// Has to follow a flush that was prepared and then given up.
+    /// Forgets all series, so that their labels are sent again. It must be called if a flush was
+    /// prepared and then abandoned.
     pub(super) fn forget_all(&mut self) {
-        self.shards.iter_mut().for_each(ShardSeries::forget);
+        for shard in &mut self.shards {
+            shard.forget();
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -166,10 +171,10 @@ mod tests {
     fn series_beyond_the_limit_keep_their_labels_and_displace_no_others() {
         let mut known = KnownSeries::new(1, LIMIT_BYTES);
         let shards = 64;
-        let most = LIMIT_BYTES / HASH_BYTES / shards;
-        for expected in [0, most, most] {
+        let capacity = LIMIT_BYTES / HASH_BYTES / shards;
+        for expected in [0, capacity, capacity] {
             known.begin_flush(SECOND, std::iter::repeat_n(Confirmation::Complete, shards));
-            let ids = 0..2 * most as u128;
+            let ids = 0..2 * capacity as u128;
             assert_eq!(ids.filter(|id| check(&mut known, "a", *id, &[1])).count(), expected);
             assert!(known.bytes() <= LIMIT_BYTES / shards);
         }

@@ -41,7 +41,7 @@ use crate::disk_reserve::DiskReserve;
 use crate::exemplars::{KeepTraces, OpenExemplars};
 use crate::input::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};
 use crate::journal::flush::FlushedBatches;
-use crate::journal::journal_state::JournalState;
+use crate::journal::journal_state::{JournalState, OpenSize};
 use crate::journal::journal_trimmer::JournalTrimmer;
 use crate::journal::record::Record;
 use crate::journal::segment_definitions::{PendingDefinitions, SegmentDefinitions};
@@ -56,8 +56,8 @@ pub(crate) const BATCH_REQUESTS: usize = 1024;
 const BATCH_DEFINITION_BYTES: usize = 8 << 20;
 /// How often the size of the open windows is measured, for the metrics.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
-/// Late windows are flushed once they take the memory for groups divided by this. A backfill can
-/// send hours of them before the next window ends.
+/// The divisor of the groups' memory limit that gives the size at which late windows are flushed
+/// early: 8 means an eighth. A backfill can send hours of them before the next window ends.
 const LATE_WINDOWS_SHARE: usize = 8;
 /// The interval at which idle groups are removed.
 const RETIRE_EVERY: Duration = Duration::from_secs(60);
@@ -79,8 +79,9 @@ pub(crate) struct Sequencer {
     access: Arc<Access>,
     group_limit: usize,
     group_limit_bytes: usize,
-    /// Whether it is for lack of memory if a group overflows now. A tenant among others can fill
-    /// half of it.
+    /// True while overflows of groups are reported as caused by `memory` rather than by a `limit`.
+    /// That is so once the groups use half of their memory budget, which is all that one of several
+    /// tenants can fill, and a larger share of it than of their maximum number.
     is_group_memory_full: bool,
     /// A group that received nothing for this long is removed.
     group_idle: Duration,
@@ -93,7 +94,8 @@ pub(crate) struct Sequencer {
     known_series: KnownSeries,
     exemplars: OpenExemplars,
     exemplar_queue: Arc<ExemplarQueue>,
-    /// The bytes of the batches since the last exemplars, if those are limited by them.
+    /// The bytes of the batches that were flushed since exemplars were last sent, which limit the
+    /// next exemplars. `None` if exemplars have no such limit.
     flushed_bytes: Option<usize>,
     pub(crate) keep_traces: Arc<OnceLock<KeepTraces>>,
     dedup: Dedup,
@@ -107,9 +109,10 @@ pub(crate) struct Sequencer {
     watermark_ms: i64,
     /// Batches that are not in the outbox yet, by the index of their flush in the journal.
     unstored: BTreeMap<Index, ByShard>,
-    /// Whether more windows are to be flushed at once, since many have waited.
+    /// True while a backlog of windows is flushed in parts, and the next part is due at once.
     has_more_parts: bool,
-    /// When samples or late windows that must not wait for the next window are flushed.
+    /// The time of the next early flush, for samples or late windows that must not wait for the
+    /// next window. `None` if none is needed.
     early_flush_due: Option<Instant>,
     sync_delay: SyncDelay,
     copy_queue: Option<Arc<CopyQueue>>,
@@ -145,7 +148,8 @@ pub(crate) struct RecoveredEdge {
 }
 
 impl Sequencer {
-    /// `seed` must be secret and random.
+    /// Creates the sequencer from the recovered state. `seed` seeds its hash tables, and must be
+    /// secret and random.
     pub(crate) fn new(
         current: Option<ProducerId>,
         seed: u64,
@@ -229,7 +233,8 @@ impl Sequencer {
     }
 
     /// Runs until a shutdown is requested, or, without a producer of its own, until the outbox has
-    /// all data. `connected`: yields the shard senders, once the number of shards is known.
+    /// all data. `connected` yields the channels to the shard senders once the number of shards is
+    /// known.
     pub(crate) async fn run(
         mut self,
         shutdown: Shutdown,
@@ -322,8 +327,9 @@ impl Sequencer {
         self.sync_delay.ended(waiting.len(), waiting[waiting.len() - 1].queued_at.elapsed());
     }
 
-    /// Lets the connections that are ready run before a sync that is not delayed. That takes time
-    /// only while the CPUs are busy, and then the saved syncs make up for it.
+    /// Yields to other tasks before a sync that is not delayed, so that requests that are nearly
+    /// ready can share it. That takes time only while the CPUs are busy, and then the saved syncs
+    /// make up for it.
     async fn let_ready_requests_join(&mut self, waiting: &mut Vec<Command>) {
         let began = Instant::now();
         let mut yields = 0;
@@ -510,8 +516,8 @@ impl Sequencer {
             used >= 0.5 && used > self.groups.len() as f64 / self.group_limit as f64;
     }
 
-    /// Measures the open windows at most once per `OBSERVE_EVERY`: there may be a hundred thousand
-    /// of them. Has the late ones flushed at once if they are large.
+    /// Updates the metrics of the open windows, at most once per `OBSERVE_EVERY`, since there may
+    /// be a hundred thousand of them. Schedules an immediate flush if the late windows are large.
     fn observe_open_at_times(&mut self, producer: ProducerId) {
         if Instant::now() < self.observe_next {
             return;
@@ -526,7 +532,7 @@ impl Sequencer {
     fn observe_open(&mut self) {
         self.observe_next = Instant::now() + OBSERVE_EVERY;
         self.metrics.feed.add_groups(&self.groups);
-        let (deltas, bytes) = self.journal_state.open();
+        let OpenSize { deltas, bytes } = self.journal_state.open_size();
         self.metrics.open_deltas.set(deltas as u64);
         self.metrics.open_bytes.set(bytes as u64);
     }
@@ -552,8 +558,8 @@ impl Sequencer {
         self.journal_state.apply(at, record).expect("only requests can refer to undefined groups");
     }
 
-    /// The watermark that a flush may have now: the end of the last window that is over for the
-    /// grace period.
+    /// The watermark that a flush may have now: the end of the last window that ended at least the
+    /// grace period ago.
     fn flushable_until_ms(&self) -> i64 {
         self.window_before(self.clock.now_ms() - self.grace.as_millis() as i64)
     }

@@ -10,15 +10,18 @@
 
 use std::time::Duration;
 
-/// The shortest and the longest time for which a request waits for others to share its sync.
+/// The shortest delay for which a request waits for others to share its sync.
 const MIN_DELAY: Duration = Duration::from_millis(10);
+/// The longest delay for which a request waits for others to share its sync.
 const MAX_DELAY: Duration = Duration::from_millis(30);
 /// The number of requests in a sync from which its cost no longer matters.
 const ENOUGH_REQUESTS: usize = 8;
-/// The greatest number of syncs between two attempts, while delays gain nothing.
+/// The maximum number of undelayed syncs between two attempts at a delay, while delays gain
+/// nothing.
 const MAX_SKIPPED: u32 = 256;
-/// How often and for how long a sync that is not delayed lets other tasks run first.
+/// The maximum number of times that the sequencer yields to other tasks before an undelayed sync.
 const MAX_YIELDS: u32 = 4;
+/// The longest time for which the sequencer yields to other tasks before an undelayed sync.
 const MAX_YIELDING: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
@@ -37,16 +40,16 @@ impl Default for SyncDelay {
 }
 
 impl SyncDelay {
-    /// The delay of the next sync, for which this number of requests waits. `None` if it begins at
-    /// once.
+    /// Returns how long to delay the next sync, for which `requests` requests are waiting, or
+    /// `None` if it should begin at once.
     pub(super) fn next(&mut self, requests: usize) -> Option<Duration> {
         let is_due = self.to_skip == 0 && requests < ENOUGH_REQUESTS;
         self.to_skip = self.to_skip.saturating_sub(1);
         is_due.then_some(self.delay)
     }
 
-    /// Learns from a delay that ended with this number of requests, none of which came in the last
-    /// `silence`.
+    /// Adapts the delay after one has ended with `requests` waiting requests, of which the last
+    /// arrived `silence` ago.
     pub(super) fn ended(&mut self, requests: usize, silence: Duration) {
         // Twice the average time between two requests, and half of the delay at most.
         if requests > 1 && silence <= 2 * self.delay / requests.max(4) as u32 {
@@ -61,8 +64,8 @@ impl SyncDelay {
     }
 }
 
-/// Whether a sync for this number of requests lets other tasks run once more. A single request is
-/// mostly from a single client, which waits for its response.
+/// Whether the sequencer should yield to other tasks once more before it syncs this number of
+/// requests. A single request is usually from a single client, which waits for its response.
 pub(super) fn is_worth_a_yield(requests: usize, yields: u32, elapsed: Duration) -> bool {
     (2..ENOUGH_REQUESTS).contains(&requests) && yields < MAX_YIELDS && elapsed < MAX_YIELDING
 }
@@ -72,7 +75,7 @@ mod tests {
     use super::*;
 
     /// Counts the delays of 1,000 syncs. `before` and `after` are the numbers of waiting requests.
-    fn delays(delay: &mut SyncDelay, (before, after): (usize, usize), silence: Duration) -> usize {
+    fn delays(delay: &mut SyncDelay, before: usize, after: usize, silence: Duration) -> usize {
         let mut waits = 0;
         for _ in 0..1000 {
             if delay.next(before).is_some() {
@@ -86,11 +89,11 @@ mod tests {
     #[test]
     fn only_requests_that_keep_arriving_are_delayed() {
         let mut delay = SyncDelay::default();
-        assert_eq!(delays(&mut delay, (1, 3), MIN_DELAY / 3), 1000);
-        assert_eq!(delays(&mut delay, (ENOUGH_REQUESTS, 30), Duration::ZERO), 0);
-        assert!(delays(&mut delay, (1, 1), MIN_DELAY) < 15, "one client waits for its answers");
-        assert!(delays(&mut delay, (1, 16), MIN_DELAY / 3) < 15, "many clients do so");
-        assert!(delays(&mut delay, (1, 3), MIN_DELAY / 3) > 700, "the delays begin again");
+        assert_eq!(delays(&mut delay, 1, 3, MIN_DELAY / 3), 1000);
+        assert_eq!(delays(&mut delay, ENOUGH_REQUESTS, 30, Duration::ZERO), 0);
+        assert!(delays(&mut delay, 1, 1, MIN_DELAY) < 15, "one client waits for its answers");
+        assert!(delays(&mut delay, 1, 16, MIN_DELAY / 3) < 15, "many clients do so");
+        assert!(delays(&mut delay, 1, 3, MIN_DELAY / 3) > 700, "the delays begin again");
     }
 
     /// The delay after 20 syncs, while a request arrives after each `interval`.

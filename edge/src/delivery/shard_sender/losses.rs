@@ -19,8 +19,8 @@ impl ShardSender {
             || matches!(message, ProducerMessage::Close { .. })
     }
 
-    /// Tells the shard to continue without the batches between `from` and a message. Returns
-    /// whether it has responded.
+    /// Reports the batches from `from` up to the message `next` as lost, and tells the shard to
+    /// continue without them. Returns whether the shard has accepted the gap.
     pub(super) async fn declare_gap(&mut self, from: Seq, next: &ProducerMessage) -> bool {
         let shard = self.shard.0;
         let to_ms = match *next {
@@ -95,8 +95,8 @@ impl ShardSender {
         }
     }
 
-    /// Reports the period since the edge's watermark in the shard, to which this process must not
-    /// have sent anything yet. Earlier windows had left the journal.
+    /// Reports a loss for the period since the edge's watermark in the shard. Earlier windows had
+    /// already left the damaged journal. This process must not have sent anything to the shard yet.
     async fn report_damaged_period(&mut self) -> Result<(), String> {
         let from_ms = self.shards.producers(self.shard, self.edge).await?.complete_to_ms();
         self.report(ReportLoss { from_ms, to_ms: i64::MAX, ..ReportLoss::default() }).await

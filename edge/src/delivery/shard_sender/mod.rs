@@ -1,9 +1,10 @@
 //! Sends an edge's messages to one shard, in order, and repeats each one until the shard
 //! acknowledges it.
 //!
-//! Batches come from the outbox. Consecutive ones are sent at once, as a **run**, so that a backlog
-//! does not take a round trip for each. The shard still applies only the batch with the next number.
-//! After the batches, the newest watermark and the exemplars follow, which are only kept in memory.
+//! Batches come from the outbox. Consecutive ones are sent at once, as a **batch range**, so that a
+//! backlog does not take a round trip for each. The shard still applies only the batch with the
+//! next number. After the batches, the newest watermark and the exemplars follow, which are only
+//! kept in memory.
 //!
 //! Batches of earlier processes that the shard rejects are dropped and counted: the end of the
 //! journal may have been lost, or a record damaged (decision 0009).
@@ -43,7 +44,8 @@ use crate::delivery::outbox::Outbox;
 use crate::delivery::reported_losses::ReportedLosses;
 use crate::metrics::EdgeMetrics;
 
-/// What a shard is told without the outbox. A newer value replaces one that was not sent yet.
+/// The state that the sequencer passes to a shard's sender directly, not through the outbox. A
+/// newer value replaces one that was not sent yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Latest {
     pub(crate) watermark: Option<Watermark>,
@@ -51,8 +53,8 @@ pub(crate) struct Latest {
     pub(crate) has_closed_earlier: bool,
 }
 
-/// The producer has sent all windows before `watermark_ms`, with the batches up to the number
-/// `after`.
+/// A producer's statement that its batches up to the number `after` contain all windows before
+/// `watermark_ms`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Watermark {
     pub(crate) after: Seq,
@@ -60,10 +62,12 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
-    /// The watermark follows a clock that is set back by more than this many milliseconds.
+    /// The largest backward step of the clock that the watermark waits out, in milliseconds. After
+    /// a larger step, the watermark moves back too.
     pub(crate) const MAX_SETBACK_MS: i64 = 60_000;
 
-    /// Whether this watermark is news to a shard that has got `sent_ms` last.
+    /// Whether this watermark has to be sent to a shard whose last one was `sent_ms`: it is later,
+    /// or more than [`Self::MAX_SETBACK_MS`] earlier.
     fn follows(self, sent_ms: i64) -> bool {
         !(sent_ms.saturating_sub(Self::MAX_SETBACK_MS)..=sent_ms).contains(&self.watermark_ms)
     }
@@ -95,7 +99,8 @@ pub(crate) struct ShardSender {
     pub(crate) marks: BackupMarks,
     /// The timeline in which the shard is known to wait for no earlier process of this edge.
     pub(crate) checked_timeline: Timeline,
-    /// One of the senders makes this report before it sends anything.
+    /// The report of journal damage, which is sent before anything else. At most one of an edge's
+    /// senders has it.
     pub(crate) damage_report: Option<DamageReport>,
     pub(crate) reported_losses: ReportedLosses,
 }
@@ -104,7 +109,7 @@ pub(crate) struct ShardSender {
 /// acknowledged.
 struct TimelineChanged;
 
-/// Why a message is sent.
+/// Whether a message is sent for the first time, or again to a restored shard.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Delivery {
     First,
@@ -125,18 +130,18 @@ struct Attempts {
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 /// How long a shard may be unavailable before it is logged. A new leader is elected within this
 /// time.
-const UNLOGGED: Duration = Duration::from_secs(5);
+const LOG_AFTER: Duration = Duration::from_secs(5);
 const ASK_FOR_BACKUP_EVERY: Duration = Duration::from_secs(1);
-/// After this time without a message, the watermark is repeated. Only a response reveals that the
-/// shard was restored and needs the kept messages, and after its clock was set back, an edge may
-/// have nothing new to send for minutes.
+/// The time without a message after which the watermark is sent again, if there are kept messages.
+/// Only a response reveals that the shard was restored and needs them, and after its clock was set
+/// back, an edge may have nothing new to send for minutes.
 const LONGEST_SILENCE: Duration = Duration::from_secs(20);
 /// How often to log that the shard has not acknowledged a message.
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 impl ShardSender {
-    /// Runs until a shutdown is requested, or until the sequencer has ended and all messages are
-    /// sent. Then it returns the sender.
+    /// Sends messages until the sequencer has ended and all are sent, and then returns the sender.
+    /// Returns `None` if a shutdown is requested first.
     pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Self> {
         tokio::select! {
             biased;
@@ -165,8 +170,8 @@ impl ShardSender {
 
     async fn serve(&mut self) {
         self.report_damage().await;
-        let cursor;
-        (cursor, self.timeline) = self.outbox.saved_cursor(self.shard);
+        let (cursor, timeline) = self.outbox.saved_cursor(self.shard);
+        self.timeline = timeline;
         if cursor > self.outbox.waiting(self.shard).start {
             self.save_cursor().await;
         }
@@ -181,7 +186,8 @@ impl ShardSender {
         loop {
             // Both are taken before the outbox is read, so that their batches are sent first.
             let latest = self.latest.borrow_and_update().clone();
-            let exemplars = self.current.and_then(|_| self.exemplars.take(self.shard));
+            let exemplars =
+                if self.current.is_some() { self.exemplars.take(self.shard) } else { None };
             if !self.outbox.waiting(self.shard).is_empty() {
                 self.send_waiting_messages(&mut sent_watermark_ms).await?;
                 answered = Instant::now();
@@ -229,26 +235,26 @@ impl ShardSender {
         }
     }
 
-    /// Sends the messages that wait in the outbox now. On a long line, there are new ones after each
-    /// round trip.
+    /// Sends the messages that wait in the outbox now, and none that are added meanwhile. On a
+    /// high-latency link, there are new ones after each round trip.
     async fn send_waiting_messages(
         &mut self,
         sent_watermark_ms: &mut i64,
     ) -> Result<(), TimelineChanged> {
         let end = self.outbox.waiting(self.shard).end;
         let mut records = VecDeque::new();
-        let mut run = Vec::new();
+        let mut messages = Vec::new();
         while self.outbox.waiting(self.shard).start < end {
             let first = self.outbox.waiting(self.shard).start;
-            if records.is_empty() && run.is_empty() {
+            if records.is_empty() && messages.is_empty() {
                 records.extend(self.read(first).await);
                 records.truncate((end.0 - first.0) as usize);
             }
-            self.extend_run(first, &mut run, &mut records);
-            let sent = match run.first() {
+            self.decode_next_messages(first, &mut messages, &mut records);
+            let sent = match messages.first() {
                 Some(message) => {
                     self.before_sending(message).await;
-                    self.deliver_front(&run).await?
+                    self.deliver_front(&messages).await?
                 }
                 // The record is damaged or was evicted.
                 None => {
@@ -258,7 +264,7 @@ impl ShardSender {
                     continue;
                 }
             };
-            for message in run.drain(..sent) {
+            for message in messages.drain(..sent) {
                 if let Some(watermark_ms) = message.watermark_ms()
                     && Some(message.producer()) == self.current
                 {
@@ -272,41 +278,43 @@ impl ShardSender {
         Ok(())
     }
 
-    /// Decodes the first of `records` into `run`, which begins at `first`, as far as one request may
-    /// have them. It stops at a record that cannot be read.
-    fn extend_run(
+    /// Moves records from the front of `records` to `messages`, decoded, until that has as many as
+    /// one request may carry. `first` is the index of the first of `messages`. Stops at a record
+    /// that cannot be read.
+    fn decode_next_messages(
         &self,
         first: Index,
-        run: &mut Vec<ProducerMessage>,
+        messages: &mut Vec<ProducerMessage>,
         records: &mut VecDeque<(Index, Option<Bytes>)>,
     ) {
-        let mut bytes: usize = run.iter().map(ProducerMessage::payload_bytes).sum();
-        while run.len() < Outbox::longest_run(first)
+        let mut bytes: usize = messages.iter().map(ProducerMessage::payload_bytes).sum();
+        while messages.len() < Outbox::max_messages_from(first)
             && let Some((_, slot)) = records.front_mut()
             && let Some(record) = slot
         {
             bytes += inflated_bytes(record).max(record.len());
-            if bytes > MAX_PAYLOAD_BYTES && !run.is_empty() {
+            if bytes > MAX_PAYLOAD_BYTES && !messages.is_empty() {
                 return;
             }
             let Some(message) = self.decode(record) else {
                 *slot = None;
                 return;
             };
-            run.push(message);
+            messages.push(message);
             records.pop_front();
         }
     }
 
-    /// If this fails, messages are sent again after a restart, and the shard recognizes them.
+    /// Moves the outbox's cursor to `next`. A failure is only logged: messages are then sent again
+    /// after a restart, and the shard recognizes them.
     async fn advance_cursor(&self, next: Index) {
         if let Err(error) = self.outbox.acked(self.shard, next, self.timeline).await {
             warn!(shard = self.shard.0, %error, "the outbox could not be written");
         }
     }
 
-    /// Delivers at least the first of the messages, and returns how many. The batches at their
-    /// front are tried once as a run.
+    /// Delivers at least the first of the messages, and returns how many were delivered. The
+    /// batches at their front are tried once in a single request.
     async fn deliver_front(
         &mut self,
         messages: &[ProducerMessage],
@@ -424,7 +432,7 @@ impl ShardSender {
         match message {
             ProducerMessage::Batch(batch) => {
                 let now_ms = self.clock.now_ms();
-                let ended_ms = Some(batch.watermark_ms).filter(|ended_ms| *ended_ms > 0);
+                let ended_ms = (batch.watermark_ms > 0).then_some(batch.watermark_ms);
                 self.metrics.unacked_since.set(self.shard, ended_ms, now_ms);
             }
             // A batch that came again after the close would be taken for one that the shard does
@@ -504,7 +512,8 @@ impl ShardSender {
         message: &ProducerMessage,
     ) -> Result<Result<Ack, ProposeError>, TimelineChanged> {
         let answer = self.shards.propose(self.shard, message.clone()).await;
-        self.note_answer(message, &answer).map(|()| answer)
+        self.note_answer(message, &answer)?;
+        Ok(answer)
     }
 
     /// Notes the timeline from which the shard has responded, and whether it may lack labels.
@@ -530,7 +539,8 @@ impl ShardSender {
         Ok(())
     }
 
-    /// Counts an acknowledgement. `is_new`: the shard has applied a message that it never had.
+    /// Records an acknowledgement in the metrics. `is_new` is true if the shard has applied a
+    /// message that it never had before.
     fn record_ack(&mut self, message: &ProducerMessage, is_new: bool, attempts: &Attempts) {
         let is_batch = matches!(message, ProducerMessage::Batch(_));
         if is_batch && is_new {
@@ -584,7 +594,7 @@ impl ShardSender {
 impl Attempts {
     fn new() -> Self {
         let began = Instant::now();
-        Attempts { began, log_next: began + UNLOGGED, is_rejected: false }
+        Attempts { began, log_next: began + LOG_AFTER, is_rejected: false }
     }
 
     /// Whether to log a failed attempt now. If so, the next one is logged after [`LOG_EVERY`].

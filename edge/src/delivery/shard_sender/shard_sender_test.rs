@@ -25,8 +25,8 @@ struct ScriptedShard {
     began: Instant,
     answers: Mutex<VecDeque<Answer>>,
     proposed: Mutex<Vec<(u128, ProducerMessage)>>,
-    /// The length of each run, if the shard takes runs.
-    runs: Mutex<Option<Vec<usize>>>,
+    /// The length of each proposed batch range, or `None` if the shard takes only single messages.
+    range_lengths: Mutex<Option<Vec<usize>>>,
     progress: Mutex<ShardProgress>,
     is_refusing_reports: Mutex<bool>,
     reports: Mutex<Vec<ReportLoss>>,
@@ -45,8 +45,8 @@ impl Shards for ScriptedShard {
     }
 
     async fn propose_run(&self, shard: ShardId, batches: &[ProducerMessage]) -> Vec<Answer> {
-        let Some(runs) = &mut *self.runs.lock() else { return Vec::new() };
-        runs.push(batches.len());
+        let Some(range_lengths) = &mut *self.range_lengths.lock() else { return Vec::new() };
+        range_lengths.push(batches.len());
         let propose = |batch: &ProducerMessage| self.propose(shard, batch.clone()).now_or_never();
         batches.iter().filter_map(propose).collect()
     }
@@ -73,7 +73,7 @@ struct Running {
     exemplars: Arc<ExemplarQueue>,
     stop: watch::Sender<bool>,
     sender: JoinHandle<Option<ShardSender>>,
-    _outbox_runs: watch::Sender<bool>,
+    _outbox_stop: watch::Sender<bool>,
 }
 
 /// Starts a sender whose outbox has these messages.
@@ -94,7 +94,7 @@ async fn run_on(
         began: Instant::now(),
         answers: Mutex::new(answers.into_iter().collect()),
         proposed: Mutex::default(),
-        runs: Mutex::default(),
+        range_lengths: Mutex::default(),
         progress: Mutex::default(),
         is_refusing_reports: Mutex::default(),
         reports: Mutex::default(),
@@ -103,8 +103,8 @@ async fn run_on(
     let disk = Arc::new(MemoryDisk::new());
     let (service, outbox) =
         Outbox::open(disk, "outbox".into(), 1 << 30, Arc::default()).await.expect("opens");
-    let (_outbox_runs, outbox_stops) = Shutdown::channel();
-    tokio::spawn(service.run(outbox_stops));
+    let (_outbox_stop, outbox_shutdown) = Shutdown::channel();
+    tokio::spawn(service.run(outbox_shutdown));
     let messages = messages.into_iter().collect();
     outbox.append(&mut BTreeMap::from([(SHARD, messages)]), &metrics).await.expect("it fits");
     let (latest, receiver) = watch::channel(Latest::default());
@@ -131,7 +131,7 @@ async fn run_on(
     };
     let (stop, stopped) = Shutdown::channel();
     let sender = tokio::spawn(sender.run(stopped));
-    Running { shards, metrics, outbox, closed, latest, exemplars, stop, sender, _outbox_runs }
+    Running { shards, metrics, outbox, closed, latest, exemplars, stop, sender, _outbox_stop }
 }
 
 impl Running {
@@ -157,10 +157,10 @@ fn damaged() -> ProducerId {
 }
 
 fn batch(seq: u64) -> ProducerMessage {
-    batch_of(producer(), seq)
+    batch_from(producer(), seq)
 }
 
-fn batch_of(producer: ProducerId, seq: u64) -> ProducerMessage {
+fn batch_from(producer: ProducerId, seq: u64) -> ProducerMessage {
     ProducerMessage::Batch(DeltaBatch {
         producer,
         shard: SHARD,
@@ -192,24 +192,24 @@ async fn messages_are_sent_in_order_each_after_the_ack_of_the_one_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backlog_goes_in_runs_that_end_where_the_cursor_is_saved() {
+async fn a_backlog_goes_in_batch_ranges_that_end_where_the_cursor_is_saved() {
     let close = ProducerMessage::Close { producer: damaged(), after: Seq(0) };
-    let backlog = Vec::from_iter((1..=140).map(batch).chain([close]));
+    let backlog: Vec<_> = (1..=140).map(batch).chain([close]).collect();
     let sender = run(backlog.clone(), []).await;
     let shards = sender.shards.clone();
-    *shards.runs.lock() = Some(Vec::new());
+    *shards.range_lengths.lock() = Some(Vec::new());
     let (proposed, metrics) = sender.finish().await;
     assert_eq!(messages(proposed), backlog);
-    assert_eq!(*shards.runs.lock(), Some(vec![64, 64, 12]));
+    assert_eq!(*shards.range_lengths.lock(), Some(vec![64, 64, 12]));
     assert_eq!(metrics.batches_acked.get(), 140);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_goes_on_from_its_first_batch_without_an_acknowledgement() {
+async fn a_batch_range_goes_on_from_its_first_batch_without_an_acknowledgement() {
     let out_of_sequence = Ok(Ack::OutOfSequence(Seq(2)));
-    let first_run = [Ok(Ack::Applied), unavailable(), out_of_sequence];
-    let sender = run((1..=3).map(batch), first_run).await;
-    *sender.shards.runs.lock() = Some(Vec::new());
+    let first_responses = [Ok(Ack::Applied), unavailable(), out_of_sequence];
+    let sender = run((1..=3).map(batch), first_responses).await;
+    *sender.shards.range_lengths.lock() = Some(Vec::new());
     let (proposed, metrics) = sender.finish().await;
     assert_eq!(messages(proposed), [1, 2, 3, 2, 3].map(batch));
     assert_eq!(metrics.batches_acked.get(), 3);
@@ -289,7 +289,7 @@ async fn an_edge_whose_producer_was_closed_ends() {
 #[tokio::test(start_paused = true)]
 async fn rejected_batches_of_an_earlier_process_are_dropped_and_counted() {
     for rejection in [Ok(Ack::DigestMismatch), Ok(Ack::ProducerClosed), malformed()] {
-        let (proposed, metrics) = run([batch_of(damaged(), 1)], [rejection]).await.finish().await;
+        let (proposed, metrics) = run([batch_from(damaged(), 1)], [rejection]).await.finish().await;
         assert_eq!(proposed.len(), 1);
         assert_eq!((metrics.batches_dropped.get(), metrics.batches_rejected.get()), (1, 0));
     }
@@ -297,7 +297,7 @@ async fn rejected_batches_of_an_earlier_process_are_dropped_and_counted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_gap_is_declared_for_batches_that_damage_has_lost() {
-    let later = batch_of(damaged(), 7);
+    let later = batch_from(damaged(), 7);
     let (proposed, metrics) =
         run([later.clone()], [Ok(Ack::OutOfSequence(Seq(5)))]).await.finish().await;
     let gap = ProducerMessage::Gap { producer: damaged(), from: Seq(5), until: Seq(6) };
@@ -371,7 +371,7 @@ async fn a_shutdown_does_not_wait_for_an_unavailable_shard() {
 #[tokio::test(start_paused = true)]
 async fn a_gap_is_declared_only_after_the_cluster_has_recorded_the_loss() {
     let refusals = std::iter::repeat_n(Ok(Ack::OutOfSequence(Seq(1))), 1000);
-    let running = run([batch_of(damaged(), 3)], refusals).await;
+    let running = run([batch_from(damaged(), 3)], refusals).await;
     for is_refusing in [true, false] {
         *running.shards.is_refusing_reports.lock() = is_refusing;
         sleep(Duration::from_secs(10)).await;
@@ -387,7 +387,7 @@ async fn losses_are_reported_again_to_a_new_timeline_even_after_a_restart() {
     disk.create_dir("edge").await.unwrap();
     DamageReport::open(disk.clone(), "edge", true).await.unwrap();
     let answers = [Ok(Ack::OutOfSequence(Seq(5)))];
-    run_on(disk.clone(), [batch_of(damaged(), 7)], answers).await.finish().await;
+    run_on(disk.clone(), [batch_from(damaged(), 7)], answers).await.finish().await;
 
     let sender = run_on(disk, [batch(1)], []).await;
     let shards = sender.shards.clone();
@@ -403,7 +403,7 @@ async fn losses_are_reported_again_to_a_new_timeline_even_after_a_restart() {
 
     *shards.is_refusing_reports.lock() = false;
     sender.finish().await;
-    let of_journal = ReportLoss { to_ms: 20_000, ..ReportLoss::default() };
-    let of_batches = ReportLoss { shard: Some(3), to_ms: 10_000, ..ReportLoss::default() };
-    assert_eq!(*shards.reports.lock(), [of_journal, of_batches]);
+    let journal_loss = ReportLoss { to_ms: 20_000, ..ReportLoss::default() };
+    let batch_loss = ReportLoss { shard: Some(3), to_ms: 10_000, ..ReportLoss::default() };
+    assert_eq!(*shards.reports.lock(), [journal_loss, batch_loss]);
 }

@@ -44,13 +44,13 @@ pub(crate) fn duration_ns(span: &SentSpan) -> u64 {
 }
 
 impl Sums {
-    pub(crate) fn of(content: &DeltaSet) -> Self {
+    pub(crate) fn from_content(content: &DeltaSet) -> Self {
         let mut sums = Sums::default();
         for (tenant, content) in &content.tenants {
             let groups = content
                 .layouts
                 .values()
-                .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
+                .flat_map(|deltas| deltas.groups.values().map(|group| (&deltas.layout, group)));
             let members = groups.filter(|(_, content)| !content.group.family.is_aggregate());
             for (layout, GroupContent { group, windows }) in members {
                 let series = Series {

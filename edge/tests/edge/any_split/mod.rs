@@ -28,22 +28,23 @@ use crate::kit::place::Place;
 
 /// Runs both splits, and returns the first difference.
 fn compare(place: &Place, sent: &Sent, splits: [u64; 2]) -> Result<(), String> {
-    let [one, other] = splits.map(|seed| scenario::run(place, sent, &Split::new(seed, sent)));
+    let [first, second] = splits.map(|seed| scenario::run(place, sent, &Split::new(seed, sent)));
     let naive = naive(sent);
-    naive
-        .differs_from(&Sums::of(&one.content))
-        .map_or(Ok(()), |what| Err(format!("from the naive sum: {what}")))?;
-    if one.content.clone().with_aggregates() != one.content {
+    if let Some(what) = naive.differs_from(&Sums::from_content(&first.content)) {
+        return Err(format!("from the naive sum: {what}"));
+    }
+    if first.content.clone().with_aggregates() != first.content {
         return Err("the aggregates are not the sums of their members".into());
     }
-    if one.content != other.content || one.content.encode() != other.content.encode() {
-        let what = Sums::of(&one.content).differs_from(&Sums::of(&other.content));
+    if first.content != second.content || first.content.encode() != second.content.encode() {
+        let what =
+            Sums::from_content(&first.content).differs_from(&Sums::from_content(&second.content));
         return Err(format!("two splits: {}", what.unwrap_or_default()));
     }
-    if one.digests == other.digests {
+    if first.digests == second.digests {
         Ok(())
     } else {
-        Err(format!("digests: {:?} and {:?}", one.digests, other.digests))
+        Err(format!("digests: {:?} and {:?}", first.digests, second.digests))
     }
 }
 

@@ -43,8 +43,11 @@ fn arrival_time_for_event_time_is_noticed() {
     let splits = [one_by_one(&[0, 1], 0), one_by_one(&[0, 1], 25_000)];
     let right = splits.each_ref().map(|split| run(&Place::Memory, &sent, split));
     let bent = splits.each_ref().map(|split| run_bent(&Place::Memory, &sent, split, by_arrival));
-    assert_eq!(naive(&sent).differs_from(&Sums::of(&right[0].content)), None);
-    assert!(naive(&sent).differs_from(&Sums::of(&bent[0].content)).is_some(), "from the naive sum");
+    assert_eq!(naive(&sent).differs_from(&Sums::from_content(&right[0].content)), None);
+    assert!(
+        naive(&sent).differs_from(&Sums::from_content(&bent[0].content)).is_some(),
+        "from the naive sum"
+    );
     assert_eq!(right[0].digests, right[1].digests);
     assert_ne!(bent[0].digests, bent[1].digests, "a pause between two requests shows");
 }
@@ -75,7 +78,7 @@ fn float_sums_are_noticed() {
     let back: Vec<usize> = forth.iter().rev().copied().collect();
     let held = [&forth, &back].map(|order| run(&Place::Memory, &sent, &one_by_one(order, 0)));
     assert_eq!(held[0].digests, held[1].digests);
-    let held = Sums::of(&held[0].content);
+    let held = Sums::from_content(&held[0].content);
     assert_eq!(naive(&sent).differs_from(&held), None);
     assert!(as_floats(&sent, &forth).differs_from(&held).is_some(), "from what is held");
     let [forth, back] = [forth, back].map(|order| as_floats(&sent, &order));

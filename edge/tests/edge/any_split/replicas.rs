@@ -65,8 +65,9 @@ proptest! {
         seeds in any::<[u64; 3]>(),
     ) {
         let proposed = proposals(&sent, seeds[0]);
-        let [one, other] = [seeds[1], seeds[2]].map(|seed| replica(&Place::Memory, &proposed, seed));
-        prop_assert_eq!(one, other);
+        let [first, second] =
+            [seeds[1], seeds[2]].map(|seed| replica(&Place::Memory, &proposed, seed));
+        prop_assert_eq!(first, second);
     }
 }
 

@@ -23,20 +23,20 @@ use crate::kit::core::{Core, Proposal};
 use crate::kit::paused;
 use crate::kit::place::{NodeDisk, Place};
 use crate::kit::process::{EdgeProcess, identity};
-use crate::kit::requests::{numbered_span, request_of};
+use crate::kit::requests::{numbered_span, request_with};
 
 /// What a store holds in the end.
 #[derive(Debug)]
 pub(crate) struct Held {
     /// All shards together.
     pub(crate) content: DeltaSet,
-    /// One of each shard.
+    /// The digest of each shard.
     pub(crate) digests: Vec<Digest>,
     /// What the edges had proposed when the store was complete.
     pub(crate) proposed: Vec<Proposal>,
 }
 
-/// A bug that is put in: what becomes of a span that arrives at a time.
+/// An injected bug: a function that changes a span, given the time at which it arrives.
 pub(crate) type Bend = fn(&SentSpan, u64) -> SentSpan;
 
 /// Sends as the split says, and waits until all of it is complete.
@@ -112,7 +112,7 @@ impl Scenario {
                     let tenant = Tenant::new(sent.spans[spans[0]].tenant).expect("valid");
                     let now_ns = self.clock.now_ns();
                     let bent = spans.iter().map(|at| encode(*at, &bend(&sent.spans[*at], now_ns)));
-                    let request = TraceRequest { tenant, ..request_of(bent) };
+                    let request = TraceRequest { tenant, ..request_with(bent) };
                     let answer = self.edges[*edge].handle.ingest(request).await;
                     let answer = answer.expect("a request is acked");
                     assert_eq!(answer.accepted + answer.late + answer.future, spans.len() as u64);
@@ -121,7 +121,7 @@ impl Scenario {
         }
     }
 
-    /// In peace, or as the power goes.
+    /// Restarts an edge: after a clean shutdown if `seed` is even, and otherwise after a power cut.
     async fn restart(&mut self, edge: usize, seed: u64) {
         let task = self.edges.remove(edge).task;
         if seed.is_multiple_of(2) {

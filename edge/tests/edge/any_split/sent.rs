@@ -26,8 +26,8 @@ pub(crate) struct SentSpan {
     pub(crate) status: Option<i32>,
     pub(crate) start_ns: u64,
     pub(crate) end_ns: u64,
-    /// Within the limits on lateness and future, hours clear of them for as long as the test's
-    /// clock runs: so every split admits the same spans.
+    /// Whether the span is within the limits on late and future spans. It is hours clear of them
+    /// for as long as the test's clock runs, so every split admits the same spans.
     pub(crate) is_admitted: bool,
 }
 

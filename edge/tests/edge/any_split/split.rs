@@ -42,15 +42,13 @@ impl Split {
         let mut steps = Vec::new();
         let longest = rng.gen_range(1..=12);
         for tenant in ["default", "shop"] {
-            let of_tenant = |(_, its): &(usize, &str)| *its == tenant;
-            let spans = sent.spans.iter().map(|span| span.tenant).enumerate().filter(of_tenant);
-            let spans: Vec<usize> = spans.map(|(place, _)| place).collect();
+            let spans =
+                (0..sent.spans.len()).filter(|at| sent.spans[*at].tenant == tenant).collect();
             for spans in pieces(spans, longest, &mut rng) {
                 steps.push(Step::Spans { edge: rng.gen_range(0..edges), spans });
             }
             let samples =
-                sent.samples.iter().map(|sample| sample.tenant).enumerate().filter(of_tenant);
-            let samples: Vec<usize> = samples.map(|(place, _)| place).collect();
+                (0..sent.samples.len()).filter(|at| sent.samples[*at].tenant == tenant).collect();
             for samples in pieces(samples, longest, &mut rng) {
                 steps.push(Step::Samples { edge: rng.gen_range(0..edges), samples });
             }
@@ -71,12 +69,12 @@ impl Split {
     }
 }
 
-fn pieces(mut all: Vec<usize>, longest: usize, rng: &mut StdRng) -> Vec<Vec<usize>> {
-    all.shuffle(rng);
+fn pieces(mut positions: Vec<usize>, longest: usize, rng: &mut StdRng) -> Vec<Vec<usize>> {
+    positions.shuffle(rng);
     let mut pieces = Vec::new();
-    while !all.is_empty() {
-        let rest = all.split_off(rng.gen_range(1..=longest).min(all.len()));
-        pieces.push(std::mem::replace(&mut all, rest));
+    while !positions.is_empty() {
+        let rest = positions.split_off(rng.gen_range(1..=longest).min(positions.len()));
+        pieces.push(std::mem::replace(&mut positions, rest));
     }
     pieces
 }

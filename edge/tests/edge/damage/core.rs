@@ -56,7 +56,7 @@ pub(crate) struct Link {
 }
 
 impl Core {
-    pub(crate) fn of(held: CoreState) -> Arc<Self> {
+    pub(crate) fn new(held: CoreState) -> Arc<Self> {
         Arc::new(Core { held: Mutex::new(held), availability: Mutex::default() })
     }
 
@@ -135,8 +135,7 @@ impl CoreState {
 
     fn count(&mut self, content: &DeltaSet) {
         for tenant_content in content.tenants.values() {
-            let groups =
-                tenant_content.layouts.values().flat_map(|of_layout| of_layout.groups.values());
+            let groups = tenant_content.layouts.values().flat_map(|layout| layout.groups.values());
             for group in groups {
                 for (end, delta) in &group.windows {
                     let key = (group.group.service.to_string(), end.0);

@@ -55,7 +55,9 @@ impl Case {
         let mut snapshot = snapshot.clone();
         let records = records.clone();
         let damaged = damaged.to_vec();
-        damaged.iter().for_each(|record| record.damage(&mut snapshot.folder, how, &mut rng));
+        for record in &damaged {
+            record.damage(&mut snapshot.folder, how, &mut rng);
+        }
         let kinds: Vec<_> = damaged.iter().map(|record| (record.index, record.kind)).collect();
         let dies_again = rng.r#gen();
         let name = format!("seed {seed}, {how:?} of {kinds:?}, dies again: {dies_again}");
@@ -64,7 +66,7 @@ impl Case {
 
     fn run(&self) -> Outcome {
         paused(async {
-            let mut scenario = Scenario::of(&self.snapshot).await;
+            let mut scenario = Scenario::from_snapshot(&self.snapshot).await;
             let mut rng = StdRng::seed_from_u64(self.seed);
             let mut process = scenario.open().await;
             let first = process.handle.metrics().clone();

@@ -19,7 +19,7 @@ use crate::damage::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
 use crate::damage::journal::{DIR, Folder};
 use crate::kit::paused;
 use crate::kit::process::{EdgeProcess, identity};
-use crate::kit::requests::{numbered_span, request_of};
+use crate::kit::requests::{numbered_span, request_with};
 
 const SERVICES: [&str; 7] = ["cart", "pay", "mail", "search", "stock", "login", "ads"];
 const WINDOW_MS: i64 = 10_000;
@@ -70,7 +70,7 @@ pub(crate) fn after_crashes(
             segment_bytes,
         };
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut scenario = Scenario::of(&nothing).await;
+        let mut scenario = Scenario::from_snapshot(&nothing).await;
         for _ in 0..starts {
             let process = scenario.open().await;
             scenario.send_traffic(&process, steps, &mut rng).await;
@@ -81,7 +81,7 @@ pub(crate) fn after_crashes(
 }
 
 impl Scenario {
-    pub(crate) async fn of(snapshot: &Snapshot) -> Self {
+    pub(crate) async fn from_snapshot(snapshot: &Snapshot) -> Self {
         let disk = MemoryDisk::new();
         disk.create_dir(DIR).await.expect("the disk works");
         disk.create_dir("edge/fingerprints").await.expect("the disk works");
@@ -90,7 +90,7 @@ impl Scenario {
             disk.replace(path, bytes.clone()).await.expect("the disk works");
         }
         let clock = Arc::new(TokioClock::starting_at_ns(snapshot.now_ns));
-        let core = Core::of(snapshot.held.clone());
+        let core = Core::new(snapshot.held.clone());
         Scenario {
             clock,
             link: core.link(),
@@ -140,8 +140,9 @@ impl Scenario {
     }
 
     pub(crate) fn heal_shards(&self) {
-        (0..usize::from(SHARDS))
-            .for_each(|shard| self.core.set_availability(shard, Availability::Up));
+        for shard in 0..usize::from(SHARDS) {
+            self.core.set_availability(shard, Availability::Up);
+        }
     }
 
     async fn send(&mut self, process: &EdgeProcess, rng: &mut impl Rng) {
@@ -160,7 +161,7 @@ impl Scenario {
             *counts.entry((service.to_owned(), window)).or_default() += 1;
             service_spans(service, [numbered_span("", end_ns, number)])
         });
-        let request = request_of(resource_spans);
+        let request = request_with(resource_spans);
         let answer = process.handle.ingest(request).await.expect("a request is acked");
         assert_eq!(answer.accepted, counts.values().sum::<u64>());
         self.acked.push(Acked { at_ns, counts });

@@ -31,7 +31,7 @@ impl NodeDisk {
         }
     }
 
-    /// For another node: in memory a machine of its own, which can crash alone.
+    /// Returns a disk for another node. In memory it is a separate disk, which can crash alone.
     pub(crate) fn another(&self) -> Self {
         match self {
             NodeDisk::Memory(_) => NodeDisk::Memory(MemoryDisk::new()),

@@ -12,16 +12,16 @@ pub(crate) fn request(
     attributes: &[(String, String)],
 ) -> TraceRequest {
     let spans = names.into_iter().map(|name| span(&name, now_ns));
-    request_of([resource_spans(attributes.iter().map(|(key, value)| text(key, value)), spans)])
+    request_with([resource_spans(attributes.iter().map(|(key, value)| text(key, value)), spans)])
 }
 
 /// One span, in a request that differs from those with other numbers.
 pub(crate) fn numbered_request(now_ns: u64, name: &str, number: u64) -> TraceRequest {
-    request_of([resource_spans([], [numbered_span(name, now_ns, number)])])
+    request_with([resource_spans([], [numbered_span(name, now_ns, number)])])
 }
 
 /// A request of the default tenant.
-pub(crate) fn request_of(resources: impl IntoIterator<Item = ResourceSpans>) -> TraceRequest {
+pub(crate) fn request_with(resources: impl IntoIterator<Item = ResourceSpans>) -> TraceRequest {
     TraceRequest { tenant: Tenant::default(), body: encode_traces(resources).into() }
 }
 

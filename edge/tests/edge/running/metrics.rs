@@ -16,7 +16,7 @@ use tributary_runtime::{Clock, Metric};
 use tributary_traffic::otlp::resource_spans;
 
 use crate::kit::process::{Task, identity};
-use crate::kit::requests::{numbered_request, request_of, span};
+use crate::kit::requests::{numbered_request, request_with, span};
 use crate::kit::world::{BASE_NS, World};
 
 /// A core that does not answer until the channel holds `true`.
@@ -63,7 +63,7 @@ async fn spans_that_end_before_they_begin_are_counted() {
     let world = World::start(Options::default()).await;
     let now = world.clock.now_ns();
     let starting_at = |start_time_unix_nano| Span { start_time_unix_nano, ..span("", now) };
-    let request = request_of([resource_spans([], [now + 1, now, now - 1].map(starting_at))]);
+    let request = request_with([resource_spans([], [now + 1, now, now - 1].map(starting_at))]);
     world.edge.ingest(request.clone()).await.expect("is acked");
     // A repeat counts nothing.
     world.edge.ingest(request).await.expect("is acked");

@@ -72,10 +72,10 @@ async fn an_exponential_histogram_is_one_sample_or_three_groups() {
     let content = flushed(&world).await;
     assert_eq!(samples_by_name(&content)["wait"], ROUTES);
     let layouts = content.tenants[&Tenant::default()].layouts.values();
-    let groups = Vec::from_iter(layouts.flat_map(|layout| layout.groups.values()));
+    let groups: Vec<_> = layouts.flat_map(|layout| layout.groups.values()).collect();
     assert_eq!(groups.len(), 3 * ROUTES);
     let deltas = groups.iter().flat_map(|group| group.windows.values());
-    let pages = Vec::from_iter(deltas.filter(|delta| !delta.buckets.is_empty()));
+    let pages: Vec<_> = deltas.filter(|delta| !delta.buckets.is_empty()).collect();
     assert_eq!(pages.len(), ROUTES);
     assert!(pages.iter().all(|page| (page.buckets.len(), page.spans) == (160, 480)));
     world.end().await;
@@ -115,22 +115,22 @@ async fn points_beyond_half_of_the_memory_are_rejected_and_the_others_are_stored
 async fn a_bad_item_costs_only_itself() {
     let long = "x".repeat(200 << 10);
     let plain = || resource(&[("service.name", "cart")]);
-    let of_resource = |key, value: &str| {
+    let with_attribute = |key, value: &str| {
         block(&resource(&[("service.name", "cart"), (key, value)]), &gauge("own", vec![point("a")]))
     };
-    let of_point = |bad| block(&plain(), &gauge("own", vec![bad, point("a")]));
+    let with_point = |bad| block(&plain(), &gauge("own", vec![bad, point("a")]));
     let broken_metric = [field(2, [0x0a, 0x7f]), gauge("own", vec![point("a")])].concat();
     for (bad, reason, rejected, stored) in [
-        (of_point(point(SPOILED)), "invalid_protobuf", 1, 1),
-        (of_point(point(&long)), "otlp_point_bytes", 1, 1),
-        (of_point(NumberDataPoint { value: None, ..point("b") }), "invalid_point", 1, 1),
-        (of_point(NumberDataPoint { time_unix_nano: 0, ..point("b") }), "invalid_point", 1, 1),
+        (with_point(point(SPOILED)), "invalid_protobuf", 1, 1),
+        (with_point(point(&long)), "otlp_point_bytes", 1, 1),
+        (with_point(NumberDataPoint { value: None, ..point("b") }), "invalid_point", 1, 1),
+        (with_point(NumberDataPoint { time_unix_nano: 0, ..point("b") }), "invalid_point", 1, 1),
         (block(&plain(), &broken_metric), "invalid_protobuf", 1, 1),
-        (of_resource("k8s.pod.name", SPOILED), "invalid_protobuf", 1, 0),
-        (of_resource("service.instance.id", &long), "otlp_point_bytes", 1, 0),
+        (with_attribute("k8s.pod.name", SPOILED), "invalid_protobuf", 1, 0),
+        (with_attribute("service.instance.id", &long), "otlp_point_bytes", 1, 0),
         // Only `target_info` needs these.
-        (of_resource("process.command_line", SPOILED), "invalid_protobuf", 0, 1),
-        (of_resource("process.command_line", &long), "otlp_point_bytes", 0, 1),
+        (with_attribute("process.command_line", SPOILED), "invalid_protobuf", 0, 1),
+        (with_attribute("process.command_line", &long), "otlp_point_bytes", 0, 1),
     ] {
         let options = options(Limits::default());
         let access = options.access.clone();
@@ -258,13 +258,13 @@ fn rejections(access: &Access) -> BTreeMap<String, u64> {
 /// A request in which each pod reports this histogram.
 fn batch(data: &Data, pods: usize) -> Vec<u8> {
     let metric = metric("wait", data.clone());
-    let of_pod = |pod: usize| {
+    let pod_block = |pod: usize| {
         let value = format!("checkout-7d9f8b6c5d-{pod:05}");
         let identifying = ["service.name", "service.instance.id"];
         let keys = PROMOTED.into_iter().chain(identifying);
-        block(&resource(&Vec::from_iter(keys.map(|key| (key, value.as_str())))), &metric)
+        block(&resource(&keys.map(|key| (key, value.as_str())).collect::<Vec<_>>()), &metric)
     };
-    (0..pods).flat_map(of_pod).collect()
+    (0..pods).flat_map(pod_block).collect()
 }
 
 fn explicit_histogram() -> Data {

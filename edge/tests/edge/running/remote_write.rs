@@ -47,7 +47,7 @@ fn request(time_ms: i64, senders: &[(&str, &str)]) -> WriteRequest {
         format: WriteFormat::default(),
         is_import: false,
         adds_external_labels: true,
-        body: encode_write_request(&Vec::from_iter(series), Version::One).into(),
+        body: encode_write_request(&series.collect::<Vec<_>>(), Version::One).into(),
         memory: Box::new(()),
     }
 }
@@ -59,7 +59,7 @@ async fn stored(world: &World) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for series in content.tenants.values().flat_map(|tenant| tenant.samples.values()) {
         let labels = series.labels.iter().skip(1).map(|(name, value)| format!("{name}={value}"));
-        counts.insert(Vec::from_iter(labels).join(" "), series.points.len());
+        counts.insert(labels.collect::<Vec<_>>().join(" "), series.points.len());
     }
     counts
 }
@@ -73,7 +73,9 @@ async fn each_scrape_of_an_ha_pair_arrives_once_after_an_outage_of_hours() {
         // An exporter has its own label `cluster`, and its series is at any place in a request.
         let mut requests = [[("prod", "a"), ("logs", "a")], [("logs", "b"), ("prod", "b")]];
         if scrape % 2 == 1 {
-            requests.iter_mut().for_each(|senders| senders.reverse());
+            for senders in &mut requests {
+                senders.reverse();
+            }
         }
         for (offset_ms, senders) in (0..).zip(requests) {
             consumer.write(request(now_ms + offset_ms, &senders)).await.expect("is acked");

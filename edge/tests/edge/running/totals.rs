@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_edge::{Options, TraceRequest};
@@ -123,7 +122,9 @@ async fn pages_and_requests_do_not_starve_each_other() {
         }
     };
     timeout(Duration::from_secs(60), both).await.expect("neither starves");
-    flood.iter().chain(&walks).for_each(JoinHandle::abort);
+    for task in flood.iter().chain(&walks) {
+        task.abort();
+    }
     world.end().await;
 }
 
