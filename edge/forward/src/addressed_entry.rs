@@ -11,21 +11,21 @@ use crate::entry::Entry;
 
 const FORMAT: u8 = 2;
 
-/// The recipients are chosen once, when the request arrives. So a change of the configuration does
-/// not change to whom a backlog is owed.
+/// A queue entry with the destinations that are to get it. They are chosen once, when the request
+/// arrives, so a change of the configuration does not redirect a backlog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AddressedEntry {
     pub(crate) recipients: Recipients,
     pub(crate) entry: Entry,
 }
 
-/// The names of destinations, as they are encoded. They are a copy, which keeps no record in
-/// memory.
+/// The encoded names of an entry's destinations. The bytes are a copy, so they do not keep the
+/// entry's record in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Recipients(Bytes);
 
 impl AddressedEntry {
-    /// The head and the body of the record, which the log joins when it writes them.
+    /// Encodes the record as a head and a body, which the log joins when it writes them.
     pub(crate) fn encode(&self) -> [Bytes; 2] {
         let [head, body] = self.entry.encode();
         let mut w = Writer::onto(Vec::with_capacity(4 + self.recipients.0.len() + head.len()));
@@ -35,7 +35,7 @@ impl AddressedEntry {
         [w.into_bytes().into(), body]
     }
 
-    /// Returns `None` for a record of another format.
+    /// Decodes a record of the queue. Returns `None` if it has another format.
     pub(crate) fn decode(record: Bytes) -> Option<Self> {
         let mut r = Reader::new(&record);
         let [FORMAT] = r.fixed().ok()? else { return None };
@@ -48,7 +48,9 @@ impl AddressedEntry {
 impl Recipients {
     pub(crate) fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         let mut w = Writer::new();
-        names.into_iter().for_each(|name| w.str(name));
+        for name in names {
+            w.str(name);
+        }
         Recipients(w.into_bytes().into())
     }
 

@@ -13,18 +13,20 @@ use crate::message::edits::Edits;
 
 #[derive(Clone)]
 pub struct Destination {
-    /// The name under which requests are queued for it.
+    /// The name under which requests are queued for this destination.
     pub name: String,
     pub signals: Vec<Signal>,
-    /// The tenants whose requests it gets. Empty: all.
+    /// The tenants whose requests the destination gets. If the list is empty, it gets those of all
+    /// tenants.
     pub tenants: Vec<Tenant>,
-    /// Whether it gets only the traces that the sampling policies of their tenant keep.
+    /// Whether the destination gets only the traces that the sampling policies of their tenant
+    /// keep.
     pub is_sampled: bool,
     pub edits: Edits,
     pub compression: Compression,
-    /// The largest message that it gets, before compression.
+    /// The maximum size of a message to the destination before compression, in bytes.
     pub message_bytes: usize,
-    /// The most requests that are in flight.
+    /// The maximum number of requests in flight to the destination.
     pub concurrency: usize,
     pub exporter: Arc<dyn Exporter>,
 }
@@ -83,7 +85,7 @@ impl Destination {
             && self.serves(signal, tenant)
     }
 
-    /// Whether it gets requests of this signal and tenant, sampled or not.
+    /// Whether the destination gets requests of this signal and tenant, sampled or not.
     pub(crate) fn serves(&self, signal: Signal, tenant: &Tenant) -> bool {
         self.signals.contains(&signal) && (self.tenants.is_empty() || self.tenants.contains(tenant))
     }

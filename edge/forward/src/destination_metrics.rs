@@ -12,21 +12,21 @@ use tributary_access::Account;
 use tributary_model::Signal;
 use tributary_runtime::{Cause, Counter, Metric, metric_specs};
 
-/// The least time between two warnings of one kind about one destination, or about the disk.
+/// The minimum time between two warnings of one kind about one destination, or about the disk.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// Why items did not reach a destination.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DropReason {
-    /// The destination's filters left them out.
+    /// The destination's filters dropped the items.
     Filtered,
     Rejected,
     TooLarge,
     Malformed,
     QueueFull,
-    /// An edit, such as a mask, could not be applied to them.
+    /// An edit, such as a mask, could not be applied to the items.
     EditFailed,
-    /// The destination was removed, or no longer takes their tenant or signal.
+    /// The destination was removed, or no longer takes the items' tenant or signal.
     Removed,
 }
 
@@ -74,26 +74,32 @@ pub(crate) struct DestinationMetrics {
     pub(crate) removal_warnings: Throttle,
 }
 
-/// What waits for a destination, in one queue or in several.
+/// The data that waits for a destination, in one queue or in several.
 #[derive(Clone, Default)]
 pub(crate) struct Backlog {
     pub(crate) bytes: u64,
-    /// The bytes that are being sent without failures, if any are.
+    /// The part of `bytes` that is being sent without failures, or `None` if no part is.
     pub(crate) moving_bytes: Option<u64>,
     /// The arrival of the oldest request, if it is known.
     pub(crate) since_ms: Option<i64>,
-    /// Why the data waits.
+    /// Why the data waits, or `None` if the destination has no failure.
     pub(crate) problem: Option<String>,
 }
 
-/// Allows one warning in each interval, however many tenants have the same trouble.
+/// A rate limit for log messages. It allows one warning in each interval, however many tenants have
+/// the same problem.
 #[derive(Default)]
 pub(crate) struct Throttle(Mutex<Option<Instant>>);
 
 impl MetricsByDestination {
-    pub(crate) fn of(&self, name: &str) -> Arc<DestinationMetrics> {
-        let new = || Arc::new(DestinationMetrics { name: name.into(), ..Default::default() });
-        self.0.lock().entry(name.into()).or_insert_with(new).clone()
+    pub(crate) fn for_destination(&self, name: &str) -> Arc<DestinationMetrics> {
+        self.0
+            .lock()
+            .entry(name.into())
+            .or_insert_with(|| {
+                Arc::new(DestinationMetrics { name: name.into(), ..Default::default() })
+            })
+            .clone()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<DestinationMetrics>> {
@@ -106,8 +112,8 @@ impl DestinationMetrics {
         self.sent[signal as usize].add(items);
     }
 
-    /// Counts items of a tenant. Unless a filter has left them out, it also logs them, and reports
-    /// them to the tenant.
+    /// Counts items of a tenant that were dropped. Unless a filter has dropped them, it also logs
+    /// them, and reports them to the tenant.
     pub(crate) fn count_dropped(
         &self,
         account: &Account,
@@ -133,7 +139,8 @@ impl DestinationMetrics {
         self.failures[cause as usize].add(1);
     }
 
-    /// Without a `backlog`, the destination is gone, and only its counters remain.
+    /// Returns the destination's metrics. `backlog` is `None` for a destination that is gone, of
+    /// which only the counters remain.
     pub(crate) fn collect(&self, backlog: Option<&Backlog>, now_ms: i64) -> Vec<Metric> {
         let labels = &[self.name.as_str()];
         let mut metrics = Vec::new();
@@ -153,7 +160,8 @@ impl DestinationMetrics {
 }
 
 impl DropReason {
-    /// The reason in the tenant's rejections.
+    /// The reason under which the drop appears among the tenant's rejections. `None` for filtered
+    /// items, which are not reported.
     fn rejection(self) -> Option<&'static str> {
         match self {
             DropReason::Filtered => None,
@@ -171,8 +179,9 @@ impl Backlog {
     /// Adds the backlog in another queue.
     pub(crate) fn add(&mut self, other: Backlog) {
         self.bytes += other.bytes;
-        self.moving_bytes =
-            self.moving_bytes.into_iter().chain(other.moving_bytes).reduce(|a, b| a + b);
+        if let Some(other_bytes) = other.moving_bytes {
+            *self.moving_bytes.get_or_insert(0) += other_bytes;
+        }
         self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
         self.problem = self.problem.take().or(other.problem);
     }

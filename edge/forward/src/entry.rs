@@ -11,8 +11,8 @@ use flate2::bufread::GzDecoder;
 use tributary_model::{Signal, Tenant};
 
 const FORMAT: u8 = 1;
-/// The largest body in the queue. Only JSON with long lists of small numbers grows beyond the
-/// receivers' limit.
+/// The maximum size of an entry's body, in bytes. Only JSON with long lists of small numbers grows
+/// beyond the receivers' limit when it is converted.
 pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
 const HEAD_BYTES: usize = 20;
 
@@ -41,7 +41,7 @@ pub(crate) enum Audience {
 }
 
 impl Entry {
-    /// The head and the body of the record, which the log joins when it writes them.
+    /// Encodes the record as a head and a body, which the log joins when it writes them.
     pub(crate) fn encode(&self) -> [Bytes; 2] {
         let tenant = self.tenant.as_str().as_bytes();
         let mut head = Vec::with_capacity(HEAD_BYTES + tenant.len());
@@ -58,7 +58,7 @@ impl Entry {
         [head.into(), self.body.clone()]
     }
 
-    /// Returns `None` for a record of another format.
+    /// Decodes an entry. Returns `None` if the record has another format.
     pub(crate) fn decode(mut record: Bytes) -> Option<Self> {
         if record.len() < HEAD_BYTES || record.get_u8() != FORMAT {
             return None;

@@ -27,10 +27,10 @@ use crate::forwarding_handle::ForwardingHandle;
 use crate::message::gzip;
 use crate::sampling::SamplerHandle;
 
-/// The most bytes that the attributes of pods add to a request. That is enough for a batch of 8,192
-/// items, each of which has a resource of its own.
+/// The maximum number of bytes that pod attributes may add to a request. That is enough for a batch
+/// of 8,192 items, each of which has a resource of its own.
 const MAX_POD_BYTES: usize = 8 << 20;
-/// The most requests that [`Unfinished`] remembers, in about 3 MiB.
+/// The maximum number of writes that [`Unfinished`] remembers. They take about 3 MiB.
 const MAX_UNFINISHED: usize = 1 << 16;
 const NOT_FORWARDED: &str = "items that are not valid protobuf are not forwarded";
 
@@ -130,7 +130,7 @@ impl ForwardingConsumer {
         };
         let mut writes = Vec::new();
         if signal == Signal::Traces
-            && let Some(sampler) = self.sampler.of(&tenant)
+            && let Some(sampler) = self.sampler.for_tenant(&tenant)
         {
             let write = sampler.add_request(entry.clone(), &body, body.clone())?;
             writes.push((Target::Sampler, write.boxed()));
@@ -172,7 +172,8 @@ impl Unfinished {
     }
 }
 
-/// Removes the items that would make a destination reject all others, and returns how many are left.
+/// Removes the malformed items, which would make a destination reject the whole request. Returns
+/// the request and the number of items that are left.
 fn intact_part(request: ExportRequest, items: u64) -> Result<(ExportRequest, u64), IngestError> {
     let ExportRequest { signal, ref body, .. } = request;
     if request.largest_copy() < body.len() {

@@ -25,7 +25,7 @@ pub struct ForwardingHandle {
 }
 
 impl ForwardingHandle {
-    /// A handle without destinations.
+    /// Creates a handle that has no destinations yet.
     pub(crate) fn new(queues: Arc<QueueSet>, writers: Arc<Writers>) -> Self {
         ForwardingHandle {
             queues,
@@ -46,7 +46,7 @@ impl ForwardingHandle {
                 return same.clone();
             }
             // Its counters exist from now on, so that their first increase is visible.
-            self.queues.metrics.of(&destination.name);
+            self.queues.metrics.for_destination(&destination.name);
             Scheduler::new(destination, self.message_memory.clone())
         };
         self.schedulers.send_replace(destinations.into_iter().map(schedule).collect());
@@ -93,7 +93,8 @@ impl ForwardingHandle {
         schedulers.iter().any(|scheduler| scheduler.destination.takes(signal, tenant, audience))
     }
 
-    /// The destinations that take such an entry now.
+    /// The names of the destinations that currently take entries of this signal, tenant and
+    /// audience.
     pub(crate) fn recipients(
         &self,
         signal: Signal,
@@ -101,9 +102,13 @@ impl ForwardingHandle {
         audience: Audience,
     ) -> Recipients {
         let schedulers = self.schedulers.borrow();
-        let all = schedulers.iter().map(|scheduler| &scheduler.destination);
-        let taking = all.filter(|destination| destination.takes(signal, tenant, audience));
-        Recipients::new(taking.map(|destination| destination.name.as_str()))
+        Recipients::new(
+            schedulers
+                .iter()
+                .map(|scheduler| &scheduler.destination)
+                .filter(|destination| destination.takes(signal, tenant, audience))
+                .map(|destination| destination.name.as_str()),
+        )
     }
 
     /// Hands an entry to its queue at once, for the destinations that take it. The future ends when
@@ -114,8 +119,11 @@ impl ForwardingHandle {
         body: Bytes,
     ) -> impl Future<Output = Result<(), IngestError>> + use<> {
         let recipients = self.recipients(entry.signal, &entry.tenant, entry.audience);
-        let written = (!recipients.is_empty())
-            .then(|| self.append_addressed(AddressedEntry { recipients, entry }, body));
+        let written = if recipients.is_empty() {
+            None
+        } else {
+            Some(self.append_addressed(AddressedEntry { recipients, entry }, body))
+        };
         async move {
             match written {
                 Some(written) => written.await,

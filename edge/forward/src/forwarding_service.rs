@@ -25,10 +25,11 @@ use crate::queue::{NewCursor, Positions, QueueKey, QueueSet, Writers};
 /// after a crash. A backlog is sent much faster than it has arrived, so the positions are then
 /// written ten times as often.
 const STORE_EVERY: Duration = Duration::from_millis(500);
-/// The size of such a backlog.
+/// The size from which a backlog that is being sent makes the positions be written ten times as
+/// often, in bytes.
 const CATCHING_UP_BYTES: u64 = 8 << 20;
-/// The interval at which segments are evicted for the tenants that have little. The others evict
-/// segments themselves, after each write.
+/// The interval of the background eviction, which frees space after the writes of tenants that have
+/// little in the queues. The other tenants evict segments themselves, after each write.
 const EVICT_EVERY: Duration = Duration::from_millis(500);
 /// How long a forwarder that stops waits for destinations that fail. A single rejection must not
 /// leave data behind.
@@ -156,19 +157,20 @@ impl ForwardingService {
         }
     }
 
-    /// The largest backlog that a destination is taking, if there is any.
+    /// The size of the largest backlog that is being sent without failures, in bytes. `None` if
+    /// there is none.
     fn moving_bytes(&self) -> Option<u64> {
         self.queues.backlogs().values().filter_map(|backlog| backlog.moving_bytes).max()
     }
 
     fn check_delivered(&self, has_sampler_ended: bool) -> Result<(), Undelivered> {
-        let mut behind = BTreeSet::from_iter(self.queues.backlogs().into_keys());
+        let mut behind: BTreeSet<_> = self.queues.backlogs().into_keys().collect();
         for scheduler in self.schedulers.borrow().iter() {
             if scheduler.destination.is_sampled && !has_sampler_ended {
                 behind.insert(scheduler.destination.name.clone());
             }
         }
-        if behind.is_empty() { Ok(()) } else { Err(Undelivered(Vec::from_iter(behind))) }
+        if behind.is_empty() { Ok(()) } else { Err(Undelivered(behind.into_iter().collect())) }
     }
 }
 
@@ -177,10 +179,10 @@ fn check_destinations(queues: &QueueSet, destinations: &[Destination]) -> Result
     for queue in queues.all() {
         let QueueKey { tenant, signal } = queue.key();
         for cursor in queue.cursors() {
-            let takes_it = |destination: &Destination| {
+            let takes_backlog = |destination: &Destination| {
                 destination.name == cursor.destination() && destination.serves(*signal, tenant)
             };
-            if cursor.lacking().is_some() && !destinations.iter().any(takes_it) {
+            if cursor.lacking().is_some() && !destinations.iter().any(takes_backlog) {
                 return Err(OpenError::MissingDestination(cursor.destination().into()));
             }
         }
@@ -188,7 +190,7 @@ fn check_destinations(queues: &QueueSet, destinations: &[Destination]) -> Result
     Ok(())
 }
 
-/// Never returns.
+/// Evicts segments at intervals, to keep the queues within their size limit. Never returns.
 async fn keep_within_limit(queues: Arc<QueueSet>) {
     loop {
         sleep(EVICT_EVERY).await;

@@ -28,7 +28,7 @@ use crate::{AttributeEdits, Destination, Edits, Export, Exporter, Outcome};
 pub fn check(input: &[u8]) {
     check_sampling(input);
     if let Some(addressed) = AddressedEntry::decode(Bytes::copy_from_slice(input)) {
-        addressed.recipients.names().for_each(drop);
+        for _name in addressed.recipients.names() {}
     }
     let attributes =
         r#"{"remove": ["a*"], "hash": ["service.*"], "rename": {"b": "c"}, "add": {"d": "e"}}"#;

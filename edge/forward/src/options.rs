@@ -9,8 +9,8 @@ use tributary_access::Access;
 pub struct Options {
     /// The folder of the queues and the positions.
     pub dir: String,
-    /// The size of all queues on disk. Beyond it, the tenant that has the most loses its oldest
-    /// requests, unless `clients_wait` is set.
+    /// The maximum size of all queues on disk, in bytes. Beyond it, the tenant that has the most
+    /// loses its oldest requests, unless `clients_wait` is set.
     pub limit_bytes: u64,
     /// Whether a tenant that has filled its share gets a retryable error for new requests.
     pub clients_wait: bool,

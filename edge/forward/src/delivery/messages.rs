@@ -17,14 +17,16 @@ use crate::message::gzip;
 use crate::message::pieces::Pieces;
 use crate::queue::{Bookmark, Plan};
 
-/// A round gets no further message once it has this size.
+/// The size of a round's messages at which no further one is added, in bytes.
 const ROUND_BYTES: usize = 2 << 20;
-/// The most that the edits may make of one request. It limits the work that a hostile one causes.
+/// The maximum size to which edits may grow one request, in bytes. It limits the work that a
+/// hostile request causes.
 const MAX_EDITED_BYTES: usize = 96 << 20;
-/// The size up to which a resource with its scope is edited again for each piece.
+/// The maximum size of a resource with its scope, in bytes, if they have to be edited again for
+/// each piece of a request.
 const MAX_EDITED_COMMON_BYTES: usize = 4 << 20;
 
-/// The steps of a round, as they are being made.
+/// The builder that collects the steps of one round.
 struct Messages<'a> {
     destination: &'a Destination,
     steps: Vec<Step>,
@@ -38,13 +40,13 @@ struct Draft {
     items: Items,
 }
 
-/// Why a request does not become one message.
+/// Why a request, or a piece of one, cannot be turned into a single message.
 enum Unfit {
     TooLarge,
     Malformed(String),
 }
 
-/// The most memory that the messages of one round take.
+/// The maximum memory of one round's messages for this destination, in bytes.
 pub(super) fn max_bytes(destination: &Destination) -> usize {
     ROUND_BYTES + destination.message_bytes
 }
@@ -71,7 +73,8 @@ pub(super) fn prepare(destination: &Destination, plan: &Plan, input: &Input) -> 
 }
 
 impl Messages<'_> {
-    /// Returns whether the entry is done, and does not need another round.
+    /// Adds the steps for an entry, beginning at `at`. Returns `true` if the entry is finished, and
+    /// `false` if it needs another round.
     fn add_entry(&mut self, entry: &Entry, mut at: Bookmark) -> bool {
         let end = Bookmark::at(at.index.next());
         if at.offset == 0
@@ -85,7 +88,11 @@ impl Messages<'_> {
         let rest = u64::from(entry.items).saturating_sub(at.items);
         let is_done = result != Ok(false);
         if is_done {
-            draft.items.add(result.map_or_else(Unfit::Malformed, |_| Unfit::TooLarge).costs(rest));
+            let unfit = match result {
+                Ok(_) => Unfit::TooLarge,
+                Err(failure) => Unfit::Malformed(failure),
+            };
+            draft.items.add(unfit.dropped_items(rest));
         }
         self.push(self.finish(entry, draft, if is_done { end } else { at }));
         is_done
@@ -97,26 +104,31 @@ impl Messages<'_> {
             return None;
         }
         let items = u64::from(entry.items);
-        let may_go_as_it_is =
+        let may_send_unchanged =
             self.is_gzip(entry) == entry.is_gzip && entry.body.len() <= *message_bytes;
-        let as_it_is = || {
+        let unchanged = || {
             let message = self.export(entry, entry.body.clone());
             Step::new(Some(message), Items { kept: items, ..Items::default() }, end)
         };
-        if may_go_as_it_is && edits.is_empty() {
-            return Some(as_it_is());
+        if may_send_unchanged && edits.is_empty() {
+            return Some(unchanged());
         }
         let plain = entry.plain().ok()?;
         if edits.is_empty() {
             let items = Items { kept: items, ..Items::default() };
-            let fits = plain.len() <= self.limit_bytes(entry);
-            return fits.then(|| Step::new(Some(self.compress(entry, plain)), items, end));
+            if plain.len() > self.limit_bytes(entry) {
+                return None;
+            }
+            return Some(Step::new(Some(self.compress(entry, plain)), items, end));
         }
         let draft = self.edit(entry.signal, &plain, items, *message_bytes).ok()?;
-        if may_go_as_it_is && draft.request == plain[..] {
-            return Some(as_it_is());
+        if may_send_unchanged && draft.request == plain[..] {
+            return Some(unchanged());
         }
-        (draft.request.len() <= self.limit_bytes(entry)).then(|| self.finish(entry, draft, end))
+        if draft.request.len() > self.limit_bytes(entry) {
+            return None;
+        }
+        Some(self.finish(entry, draft, end))
     }
 
     /// Edits the pieces from `at` on, and collects them in `draft` until that makes a message.
@@ -161,7 +173,7 @@ impl Messages<'_> {
                 }
                 Err(unfit) => {
                     let bytes = if matches!(unfit, Unfit::TooLarge) { limit_bytes } else { 0 };
-                    (Draft { request: Vec::new(), items: unfit.costs(items) }, bytes)
+                    (Draft { request: Vec::new(), items: unfit.dropped_items(items) }, bytes)
                 }
             };
             if draft.request.len() + edited.request.len() > limit_bytes {
@@ -239,7 +251,8 @@ impl Messages<'_> {
         }
     }
 
-    /// The size of a message before it is compressed. gzip makes random bytes a little longer.
+    /// The maximum size of a message before compression, in bytes. With gzip it is lower, since
+    /// gzip makes random bytes a little longer.
     fn limit_bytes(&self, entry: &Entry) -> usize {
         let bytes = self.destination.message_bytes;
         if self.is_gzip(entry) { bytes - bytes / 8 } else { bytes }
@@ -258,8 +271,8 @@ impl Draft {
 }
 
 impl Unfit {
-    /// The loss of this many items.
-    fn costs(self, items: u64) -> Items {
+    /// Returns counts in which `items` items are dropped for this reason.
+    fn dropped_items(self, items: u64) -> Items {
         match self {
             Unfit::TooLarge => Items { too_large: items, ..Items::default() },
             Unfit::Malformed(failure) => Items { malformed: items, failure, ..Items::default() },

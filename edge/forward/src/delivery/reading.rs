@@ -9,16 +9,19 @@ use crate::entry::Entry;
 use crate::queue::Plan;
 use crate::record_log::RecordReader;
 
-/// Entries are joined up to this size. Proxies often reject more than 1 MiB.
+/// The maximum size of a message in which several entries are joined, in bytes. Proxies often
+/// reject more than 1 MiB.
 const JOINED_BYTES: usize = 1000 << 10;
-/// A round reads no more after this many entries or bytes, including those for other destinations.
+/// The maximum number of entries that a round reads, including those for other destinations.
 const ROUND_ENTRIES: usize = 4096;
+/// The bytes after which a round reads no further entry, including those for other destinations.
 const ROUND_READ_BYTES: usize = 2 << 20;
 
-/// One entry, or several that can be joined, or none if all were for other destinations.
+/// The entries that one round has read for its destination: one, or several that can be joined, or
+/// none if all were for other destinations.
 pub(super) struct Input {
     pub(super) entries: Vec<(Index, Entry)>,
-    /// The index after all that was read.
+    /// The index after the last entry that was read, for whichever destination.
     pub(super) end: Index,
 }
 
@@ -76,17 +79,18 @@ impl Input {
         self.entries.first().map(|(_, entry)| entry.arrival_ms)
     }
 
-    /// All entries as one, if there are several.
+    /// Joins all entries into one. Returns `None` if there are fewer than two.
     pub(super) fn joined(&self) -> Option<Entry> {
         let [(_, first), _, ..] = &self.entries[..] else { return None };
-        let body = Vec::from_iter(self.entries.iter().map(|(_, entry)| &*entry.body)).concat();
+        let body = self.entries.iter().map(|(_, entry)| &*entry.body).collect::<Vec<_>>().concat();
         let items = self.entries.iter().map(|(_, entry)| entry.items).sum();
         Some(Entry { items, plain_bytes: body.len() as u32, body: body.into(), ..first.clone() })
     }
 }
 
-/// Two protobuf messages in a row are one message. That holds neither for gzip members, of which
-/// tonic reads only the first, nor for profiles, which refer to a dictionary by position.
+/// Whether an entry's body can be concatenated with others. Two protobuf messages in a row are one
+/// message. That holds neither for gzip members, of which tonic reads only the first, nor for
+/// profiles, which refer to a dictionary by position.
 fn is_joinable(entry: &Entry) -> bool {
     !entry.is_gzip && entry.signal != Signal::Profiles
 }

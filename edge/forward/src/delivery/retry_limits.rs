@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 use tributary_runtime::{Budget, Permit};
 
-/// The number of retries that may begin in each `PACE_INTERVAL`, without those that succeed in it.
+/// The number of retries that may begin in each `PACE_INTERVAL`. Those that succeed within it do
+/// not count.
 const PACED_RETRIES: usize = 4;
 const PACE_INTERVAL: Duration = Duration::from_millis(400);
 
@@ -42,8 +43,8 @@ impl RetryLimits {
         result
     }
 
-    /// The permit to repeat a request that has failed slowly, such as by a timeout. Such retries
-    /// leave a quarter of the slots to the other senders.
+    /// Waits for a permit to retry a request that has failed slowly, such as by a timeout. Such
+    /// retries leave a quarter of the slots to the other senders.
     pub(super) async fn permit_slow(&self) -> Permit {
         self.slow.acquire(1).await
     }

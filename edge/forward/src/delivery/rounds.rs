@@ -25,15 +25,15 @@ use crate::record_log::RecordReader;
 
 /// How long a sender that has caught up waits for more entries to join.
 const LINGER: Duration = Duration::from_millis(100);
-/// The retries that a sender makes on its own. Further ones share a rate limit with those of the
-/// other senders that keep failing.
+/// The number of consecutive retries that a sender makes without a rate limit. Further ones share a
+/// rate limit with those of the other senders that keep failing.
 const FREE_RETRIES: u32 = 2;
-/// A request that fails after this time has failed slowly, and its retry may hold a slot as long.
+/// The time from which a failed request counts as slow. Its retry may hold a slot for as long.
 const SLOW_FAILURE: Duration = Duration::from_secs(1);
 /// How long new settings wait for the responses to requests that were sent with the old ones.
 const FINISH_WITHIN: Duration = Duration::from_secs(10);
 
-/// The work of a sender, for as long as the settings of its destination stay.
+/// The sending loop of one sender, which lasts until the settings of its destination change.
 pub(super) struct Rounds<'a> {
     pub(super) queue: &'a TenantQueue,
     pub(super) cursor: &'a Arc<Cursor>,
@@ -47,14 +47,16 @@ pub(super) struct Rounds<'a> {
 /// The rounds that are being sent.
 type InFlight<'a> = FuturesUnordered<BoxFuture<'a, Result<(), Failure>>>;
 
-/// The attempt ends before the grant is freed, so that the next round begins with what is left.
+/// A prepared round: its messages, its batch in the queue, and its slot and memory. `attempt` is
+/// dropped before `grant`, so that the next round begins with what is left of the batch.
 struct Round {
     steps: Vec<Step>,
     attempt: Attempt,
     grant: Grant,
 }
 
-/// The reader of the last round, with what it has read ahead.
+/// The queue reader that is kept from the last round with what it has read ahead, and the permit
+/// for that memory.
 type KeptReader = Option<(RecordReader, Permit)>;
 
 #[derive(Default)]
@@ -66,8 +68,8 @@ struct Failure {
 }
 
 impl Rounds<'_> {
-    /// Sends until `end` has a result, and returns that. It first waits for the requests in flight,
-    /// because the destination would otherwise get them twice.
+    /// Sends rounds until the future `end` completes, and returns its result. Before returning, it
+    /// waits for the requests in flight, because the destination would otherwise get them twice.
     pub(super) async fn run_until<T>(&self, end: impl Future<Output = T>) -> T {
         let mut in_flight = InFlight::new();
         let result = tokio::select! {
@@ -91,7 +93,8 @@ impl Rounds<'_> {
         }
     }
 
-    /// Returns when a round has failed, and no other is in flight.
+    /// Sends rounds concurrently until one fails, waits for the others in flight, and returns the
+    /// failure.
     async fn send_until_failure<'a>(&'a self, in_flight: &mut InFlight<'a>) -> Failure {
         let mut reader = None;
         let mut failure: Failure = 'sending: loop {
@@ -166,8 +169,8 @@ impl Rounds<'_> {
         }
     }
 
-    /// The most batches that are begun. With one more than there are slots, the sender is already
-    /// waiting when one of its rounds ends, and competes for that slot.
+    /// The maximum number of unfinished batches. It is one more than there are slots, so that the
+    /// sender is already waiting when one of its rounds ends, and competes for that slot.
     fn window(&self) -> usize {
         self.scheduler.destination.concurrency + 1
     }
@@ -186,7 +189,8 @@ impl Rounds<'_> {
         self.prepare(grant, kept).await
     }
 
-    /// Returns `None` if the entries are gone, or if the round needs more than a small grant.
+    /// Reads entries and prepares a round from them. Returns `None` if the entries are gone, or if
+    /// the grant is small and the round needs more.
     async fn prepare(
         &self,
         mut grant: Grant,
@@ -209,15 +213,17 @@ impl Rounds<'_> {
             let Some(attempt) = self.cursor.begin(&plan, input.end, input.arrival_ms()) else {
                 break;
             };
-            let prepare = || messages::prepare(destination, &plan, &input);
-            let steps = off_runtime_if_large(input.plain_bytes(), prepare);
+            let steps = off_runtime_if_large(input.plain_bytes(), || {
+                messages::prepare(destination, &plan, &input)
+            });
             let fits = grant.try_set_bytes(steps.iter().map(Step::bytes).sum());
             return Ok(fits.then_some(Round { steps, attempt, grant }));
         }
         Ok(None)
     }
 
-    /// Returns `None` if the first request needs a larger slot.
+    /// Reads the entries of a plan. Returns `None` if the first request needs a larger workspace
+    /// slot than `size`.
     async fn read(
         &self,
         plan: &Plan,

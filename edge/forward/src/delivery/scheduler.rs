@@ -13,16 +13,18 @@ use super::messages;
 use super::retry_limits::RetryLimits;
 use crate::destination::Destination;
 
-/// Memory for the messages in flight to all destinations, and the most that one of them gets. A
-/// destination can exceed its part by one round.
+/// The memory for the messages in flight to all destinations, in bytes. Each destination gets an
+/// equal part, and can exceed that by one round.
 const ALL_MESSAGES_BYTES: u64 = 64 << 20;
+/// The maximum part of `ALL_MESSAGES_BYTES` that one destination gets, in bytes.
 const DESTINATION_MESSAGES_BYTES: u64 = 16 << 20;
-/// The largest round that the reserve of a destination takes.
+/// The maximum size of a round that gets its memory from the destination's reserve, in bytes.
 const SMALL_ROUND_BYTES: u64 = 2 << 20;
-/// A message costs its tenant at least this many bytes.
+/// The minimum that a message counts against its tenant's share of the throughput, in bytes.
 const MIN_COST_BYTES: u64 = 1 << 10;
 
-/// A destination with a slot for each request that may be in flight.
+/// Shares one destination's memory and slots among the tenants. There is a slot for each request
+/// that may be in flight.
 ///
 /// A free slot goes to the waiting tenant that has sent the fewest bytes, which is start-time fair
 /// queueing. A `Budget` of slots would count requests, whose sizes differ by a factor of 1,000.
@@ -78,9 +80,10 @@ struct TenantState {
 /// The memory that a waiter needs beside its slot.
 #[derive(Clone, Copy)]
 pub(super) enum Need {
-    /// It has its memory already.
+    /// The waiter has its memory already.
     Nothing,
-    /// The memory for any round, or for a small one while that is not free.
+    /// The waiter takes the memory for a round of any size if that is free, and otherwise that for
+    /// a small round from the reserve.
     SmallRound,
     AnyRound,
 }
@@ -155,7 +158,9 @@ impl Scheduler {
         }
         // The grant of a waiter that has just given up is dropped, which needs the lock.
         drop(state);
-        granted.into_iter().for_each(|(answer, grant)| drop(answer.send(grant)));
+        for (answer, grant) in granted {
+            drop(answer.send(grant));
+        }
     }
 }
 
@@ -192,7 +197,8 @@ impl Grant {
         tenant_state.sent_bytes += MIN_COST_BYTES.max(bytes as u64);
     }
 
-    /// Lets tenants that have sent less go first, and takes a slot again. The memory stays.
+    /// Gives up the slot so that tenants that have sent less go first, and waits for a slot again.
+    /// The grant keeps its memory.
     pub(super) async fn pass(&mut self) {
         let (answer, answered) = oneshot::channel();
         self.scheduler.change(&self.tenant, |tenant_state, _, _| {
@@ -263,7 +269,7 @@ impl TenantState {
 }
 
 impl Resources {
-    /// Replaces a part of this sum.
+    /// Subtracts `old` from these totals, and adds `new`.
     fn replace(&mut self, old: Resources, new: Resources) {
         self.slots = self.slots - old.slots + new.slots;
         self.bytes = self.bytes - old.bytes + new.bytes;

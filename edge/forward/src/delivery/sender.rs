@@ -13,10 +13,10 @@ use super::scheduler::Scheduler;
 use super::workspace::Workspace;
 use crate::queue::{Cursor, QueueKey, QueueSet, TenantQueue};
 
-/// How long a backlog that the configuration no longer asks for may make no progress. Until then, a
-/// removal that was a mistake can be undone.
+/// How long a backlog whose destination was removed may make no progress before it is dropped.
+/// Until then, a removal by mistake can be undone.
 const KEEP_REMOVED: Duration = Duration::from_secs(600);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The schedulers of the destinations that are configured.
 pub(crate) type Schedulers = Vec<Arc<Scheduler>>;
@@ -37,12 +37,12 @@ impl Sender {
             self.cursor.report_change(configured.is_none());
             last = configured.clone().or(last);
             let change = self.await_change(&mut schedulers, configured.as_ref());
-            let goes_on = if configured.is_some() {
+            let should_continue = if configured.is_some() {
                 self.send_until(last.as_ref(), change).await
             } else {
                 self.finish(last.as_ref(), change).await
             };
-            if !goes_on {
+            if !should_continue {
                 return;
             }
         }
@@ -56,27 +56,32 @@ impl Sender {
         current: Option<&Arc<Scheduler>>,
     ) -> bool {
         let closing = self.queue.closing();
-        let has_changed =
-            |all: &Schedulers| self.find(all).as_ref().map(Arc::as_ptr) != current.map(Arc::as_ptr);
+        let has_changed = |schedulers: &Schedulers| {
+            self.find(schedulers).as_ref().map(Arc::as_ptr) != current.map(Arc::as_ptr)
+        };
         let change = async { schedulers.wait_for(has_changed).await.is_ok() };
         tokio::select! {
             biased;
             () = closing.requested() => false,
-            goes_on = change => goes_on,
+            should_continue = change => should_continue,
         }
     }
 
-    /// The cursor's destination, if that still takes the queue's tenant and signal.
+    /// The scheduler of the cursor's destination, or `None` if that was removed or no longer takes
+    /// the queue's tenant and signal.
     fn find(&self, schedulers: &Schedulers) -> Option<Arc<Scheduler>> {
         let QueueKey { tenant, signal } = self.queue.key();
-        let is_it = |scheduler: &&Arc<Scheduler>| {
-            scheduler.destination.name == self.cursor.destination()
-                && scheduler.destination.serves(*signal, tenant)
-        };
-        schedulers.iter().find(is_it).cloned()
+        schedulers
+            .iter()
+            .find(|scheduler| {
+                scheduler.destination.name == self.cursor.destination()
+                    && scheduler.destination.serves(*signal, tenant)
+            })
+            .cloned()
     }
 
-    /// Returns the result of `end`. Without a destination, it only waits for that.
+    /// Sends the queue until the future `end` completes, and returns its result. Without a
+    /// scheduler, it only waits for `end`.
     async fn send_until<T>(
         &self,
         scheduler: Option<&Arc<Scheduler>>,
@@ -90,10 +95,10 @@ impl Sender {
         Box::pin(rounds.run_until(end)).await
     }
 
-    /// Ends a backlog that the configuration no longer asks for. It is sent with the `last`
-    /// settings that asked for it, since newer ones may name a server that must not get it. What
-    /// cannot be sent is dropped and counted. Returns the result of `change` if that comes first,
-    /// and otherwise `false`.
+    /// Drains a backlog whose destination was removed from the configuration. It is sent with the
+    /// `last` settings that asked for it, since newer ones may name a server that must not get it.
+    /// What cannot be sent is dropped and counted. Returns the result of `change` if that comes
+    /// first, and otherwise `false`.
     async fn finish(
         &self,
         last: Option<&Arc<Scheduler>>,
@@ -112,16 +117,16 @@ impl Sender {
         let end = async {
             tokio::select! {
                 biased;
-                goes_on = &mut change => Some(goes_on),
+                should_continue = &mut change => Some(should_continue),
                 () = self.await_standstill() => None,
             }
         };
-        if let Some(goes_on) = self.send_until(last, end).await {
-            return goes_on;
+        if let Some(should_continue) = self.send_until(last, end).await {
+            return should_continue;
         }
         tokio::select! {
             biased;
-            goes_on = change => goes_on,
+            should_continue = change => should_continue,
             () = self.queues.abandon(&self.queue, &self.cursor) => false,
         }
     }
@@ -130,7 +135,7 @@ impl Sender {
         let mut lacking = self.cursor.lacking();
         let mut since = Instant::now();
         while since.elapsed() < KEEP_REMOVED {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             let latest = self.cursor.lacking();
             if latest != lacking {
                 lacking = latest;

@@ -9,19 +9,20 @@ const STEP_BYTES: usize = 256;
 
 const TOO_LARGE: &str = "one of them does not fit into the destination's max_request_size, or the edits make their request too large";
 
-/// The items of a step are counted when its message has a response. So a round that is prepared
-/// again counts none of them twice.
+/// One message of a round, with the counts of the items that it covers. They are added to the
+/// metrics only when the message has a response, so a round that is prepared again counts no item
+/// twice.
 pub(super) struct Step {
-    /// It has the items that are kept, if there are any.
+    /// The message with the items that are kept, or `None` if all are dropped.
     pub(super) message: Option<Export>,
     pub(super) items: Items,
-    /// Whether the message has several requests.
+    /// Whether several requests are joined in the message.
     pub(super) is_joined: bool,
-    /// The place after the step's items.
+    /// The position in the queue after the step's items.
     pub(super) next: Bookmark,
 }
 
-/// Numbers of items, by what becomes of them.
+/// The numbers of items that are kept, and that are dropped for each reason.
 #[derive(Default)]
 pub(super) struct Items {
     pub(super) kept: u64,
@@ -38,7 +39,7 @@ impl Step {
         Step { message, items, is_joined: false, next }
     }
 
-    /// The memory of the step.
+    /// The memory of the step with its message, in bytes.
     pub(super) fn bytes(&self) -> usize {
         STEP_BYTES + self.message.as_ref().map_or(0, |message| message.body.len())
     }

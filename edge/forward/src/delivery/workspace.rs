@@ -46,7 +46,8 @@ impl Workspace {
         slots.acquire_for(tenant, Share::All, 1).await
     }
 
-    /// The permit to keep a reader of files between two rounds, if one is free.
+    /// Returns a permit to keep a reader's read-ahead buffer between two rounds, or `None` if no
+    /// permit is free.
     pub(super) fn keep_read_ahead(&self) -> Option<Permit> {
         self.read_aheads.try_acquire(1)
     }

@@ -14,13 +14,14 @@ use tributary_otlp::fields::{Field, fields, put_level, put_message, put_nested, 
 use tributary_otlp::schema::{self, Kind, Schema};
 use tributary_otlp::wire::BrokenWire;
 
-use super::edits::{Edits, hash_of};
+use super::edits::{Edits, sha256_hex};
 use super::filter::ResourceFilter;
 use super::keys::{BODY, KeyLengths};
 use super::mask::MaskSelection;
 use super::value::{ENTRY_KEY, ENTRY_VALUE, ItemError, ValueEdits, max_end, put_fields};
 
-/// For each level below a message, the fields that lead on to its items.
+/// The way from a protobuf message down to its items: for each level, the numbers of the fields
+/// that lead to them.
 type Path = &'static [&'static [u32]];
 
 const TO_ITEMS: Path = &[&[1], &[2], &[2]];
@@ -32,7 +33,7 @@ pub(crate) struct Edited {
     pub(crate) request: Vec<u8>,
     /// The number of items that were dropped because they could not be edited.
     pub(crate) failed: u64,
-    /// The reason for the last of those.
+    /// Why the last of the failed items could not be edited, or `None` if none failed.
     pub(crate) failure: Option<ItemError>,
 }
 
@@ -64,8 +65,8 @@ enum Failure {
 type Result<T = (), E = Failure> = std::result::Result<T, E>;
 
 impl Edits {
-    /// Hashes, masks and added attributes can make a request larger. The edits end as soon as it
-    /// has more than `max_bytes`.
+    /// Applies the edits to an encoded request. Hashes, masks and added attributes can make it
+    /// larger, and the call fails as soon as the result has more than `max_bytes`.
     pub(crate) fn apply(
         &self,
         signal: Signal,
@@ -108,13 +109,13 @@ impl<'a> Editor<'a> {
         };
         let edits = self.edits;
         let path = if signal == Signal::Metrics { TO_DATA_POINTS } else { TO_ITEMS };
-        let others = |schema: Schema| {
+        let put_other_fields = |schema: Schema| {
             move |out: &mut Vec<u8>, field: &[u8]| self.put(out, field, schema, &[])
         };
-        put_level(out, request, 1, others(&[]), |out, block| {
+        put_level(out, request, 1, put_other_fields(&[]), |out, block| {
             let resource = value(block, 1);
             let [keep, drop] = [&edits.keep, &edits.drop].map(|filters| {
-                Vec::from_iter(filters.iter().map(|filter| filter.for_resource(resource)))
+                filters.iter().map(|filter| filter.for_resource(resource)).collect::<Vec<_>>()
             });
             let is_kept = |item: &[u8]| {
                 let matches = |filter: &ResourceFilter| filter.matches(signal, item);
@@ -132,9 +133,9 @@ impl<'a> Editor<'a> {
                 put_nested(out, 1, |out| self.put(out, &[], &schema::RESOURCE, &[]))?;
             }
             self.or_drop(block, &path[1..], || {
-                put_level(out, block, 2, others(resource_block), |out, scope| {
+                put_level(out, block, 2, put_other_fields(resource_block), |out, scope| {
                     self.or_drop(scope, &path[2..], || {
-                        put_level(out, scope, 2, others(scope_block), put_item)
+                        put_level(out, scope, 2, put_other_fields(scope_block), put_item)
                     })
                 })
             })
@@ -165,7 +166,8 @@ impl<'a> Editor<'a> {
         }
     }
 
-    /// Writes the fields of a message, with all edits. Only in a metric, `path` is not empty.
+    /// Writes the fields of a message, with all edits applied. `path` leads to the data points
+    /// inside a metric, and is empty for all other messages.
     fn put(&self, out: &mut Vec<u8>, message: &[u8], schema: Schema, path: Path) -> Result {
         let edits = &self.edits.attributes;
         let is_resource = std::ptr::eq(schema, &schema::RESOURCE[..]);
@@ -235,7 +237,7 @@ impl<'a> Editor<'a> {
                 out,
                 number,
                 new_key,
-                &hash_of(value(attribute.value, ENTRY_VALUE)),
+                &sha256_hex(value(attribute.value, ENTRY_VALUE)),
             );
         } else if let Some(value_edits) = self.value_edits(out, attribute, &keys) {
             // The fields keep their order, so that an attribute without a match keeps its bytes.
@@ -258,10 +260,14 @@ impl<'a> Editor<'a> {
         Ok(())
     }
 
-    /// The edits of the value in a field. `None` if it can be copied without being read.
+    /// The edits for the value in a field that has these keys. Returns `None` if the value can be
+    /// copied without being read.
     fn value_edits(&self, out: &[u8], field: Field, keys: &[&[u8]]) -> Option<ValueEdits<'a>> {
         let keep_bytes = self.edits.keep_bytes(keys);
-        (self.has_masks || field.value.len() > keep_bytes).then(|| ValueEdits {
+        if !self.has_masks && field.value.len() <= keep_bytes {
+            return None;
+        }
+        Some(ValueEdits {
             masks: self.masks.below(keys),
             drops_unknown: self.has_masks,
             keep_bytes,
@@ -269,7 +275,8 @@ impl<'a> Editor<'a> {
         })
     }
 
-    /// Writes a field that is no message, unless it is unknown.
+    /// Writes a field that is not a message, and masks it if it may contain text. An unknown field
+    /// is dropped.
     fn put_masked_scalar(&self, out: &mut Vec<u8>, field: Field, schema: Schema) -> Result {
         match schema.iter().find(|known| known.accepts(field.key())).map(|known| known.kind) {
             None => {}

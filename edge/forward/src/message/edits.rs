@@ -11,18 +11,19 @@ use super::filter::{Filter, with_text};
 use super::keys::{KeyLengths, is_plain_key, is_valid_name, selects};
 use super::mask::Masks;
 
-/// The filters see the attributes as they arrived. Profiles are not edited, so with masks they are
-/// dropped.
+/// The filters and edits that are applied to the requests for one destination. The filters see the
+/// attributes as they arrived. Profiles are not edited, so with masks they are dropped.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Edits {
-    /// Unless it is empty, an item has to match one of these.
+    /// The filters of which an item has to match one to be forwarded. If there are none, all items
+    /// pass.
     pub keep: Vec<Filter>,
-    /// An item must match none of these.
+    /// The filters that drop each item that matches one of them.
     pub drop: Vec<Filter>,
     pub attributes: AttributeEdits,
     pub masks: Masks,
-    /// The most bytes of each text in a value, by the key of its attribute. Of the names that
-    /// select a key, the most specific one counts.
+    /// The maximum length of each text in a value, in bytes, by the key of its attribute. If
+    /// several names select a key, the most specific one counts.
     pub truncate: BTreeMap<String, usize>,
 }
 
@@ -57,7 +58,7 @@ impl Edits {
     pub(super) fn edited_keys(&self) -> KeyLengths {
         let AttributeEdits { remove, hash, rename, .. } = &self.attributes;
         let renamed = rename.keys().chain(rename.values());
-        KeyLengths::of(remove.iter().chain(hash).chain(renamed).chain(self.truncate.keys()))
+        KeyLengths::from_names(remove.iter().chain(hash).chain(renamed).chain(self.truncate.keys()))
     }
 
     /// The size to which the value with these keys is truncated.
@@ -93,7 +94,7 @@ impl AttributeEdits {
         self.rename.iter().find(|(old, _)| old.as_bytes() == key).map(|(_, new)| new.as_bytes())
     }
 
-    /// Whether an attribute keeps this key, and another one can be renamed to it.
+    /// Whether `key` is the target of a renaming, and is not renamed itself.
     pub(super) fn is_new_key(&self, key: &[u8]) -> bool {
         self.rename.values().any(|new| new.as_bytes() == key) && self.renamed(key).is_none()
     }
@@ -109,7 +110,7 @@ impl AttributeEdits {
 }
 
 /// The SHA-256 of an `AnyValue`, in hexadecimal digits.
-pub(super) fn hash_of(any_value: &[u8]) -> Vec<u8> {
+pub(super) fn sha256_hex(any_value: &[u8]) -> Vec<u8> {
     let hash = with_text(any_value, |text| digest(&SHA256, text))
         .unwrap_or_else(|| digest(&SHA256, any_value));
     let digits = hash.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);

@@ -73,7 +73,7 @@ impl Filter {
         *self == Filter::default()
     }
 
-    /// Whether items of this signal have all that the filter asks about.
+    /// Whether items of this signal have all the fields that the filter tests.
     pub fn applies_to(&self, signal: Signal) -> bool {
         if signal == Signal::Logs {
             self.name.is_none()
@@ -117,8 +117,8 @@ impl ResourceFilter<'_> {
 }
 
 impl Pattern {
-    /// Returns `None` if the span has no such attribute. Its `error.type` is the one that it has in
-    /// the span metrics.
+    /// Whether a span's attribute matches, or `None` if the span has no such attribute. Its
+    /// `error.type` is the one that it has in the span metrics.
     fn matches_span_attribute(&self, span: &[u8], key: &str) -> Option<bool> {
         let own = self.matches_attribute(span, 9, key);
         let matches = |exception: ExceptionType| self.regex.is_match(exception.text.as_bytes());
@@ -131,7 +131,8 @@ impl Pattern {
         }
     }
 
-    /// Returns `None` if the message has no such attribute.
+    /// Whether the attribute `key` in the given field of a message matches, or `None` if the
+    /// message has no such attribute.
     fn matches_attribute(&self, message: &[u8], field: u32, key: &str) -> Option<bool> {
         let attribute =
             values(message, field).find(|attribute| value(attribute, 1) == key.as_bytes())?;
@@ -149,7 +150,8 @@ pub(super) fn with_text<T>(any_value: &[u8], read: impl FnOnce(&[u8]) -> T) -> O
     match (field.varint(2), field.varint(3)) {
         (Some(boolean), _) => Some(read(if boolean == 0 { b"false" } else { b"true" })),
         (_, Some(integer)) => Some(read((integer as i64).to_string().as_bytes())),
-        _ => field.is(1).then(|| read(field.value)),
+        _ if field.is(1) => Some(read(field.value)),
+        _ => None,
     }
 }
 

@@ -4,18 +4,21 @@
 /// The key by which masks and truncation select the body of a log record.
 pub(super) const BODY: &[u8] = b"body";
 
-/// The lengths of the keys that some names can select. Most attributes are ruled out by it, without
-/// a comparison with each name.
+/// A bit set of the key lengths that a list of names can select. It rules out most attributes
+/// without a comparison with each name.
 #[derive(Clone, Copy)]
 pub(super) struct KeyLengths(u64);
 
 impl KeyLengths {
-    pub(super) fn of<'a>(names: impl Iterator<Item = &'a String>) -> Self {
-        let lengths = |name: &String| match name.strip_suffix('*') {
-            Some(prefix) => u64::MAX << prefix.len().min(63),
-            None => 1 << name.len().min(63),
-        };
-        KeyLengths(names.map(lengths).fold(0, |all, more| all | more))
+    pub(super) fn from_names<'a>(names: impl Iterator<Item = &'a String>) -> Self {
+        let mut lengths = 0;
+        for name in names {
+            lengths |= match name.strip_suffix('*') {
+                Some(prefix) => u64::MAX << prefix.len().min(63),
+                None => 1 << name.len().min(63),
+            };
+        }
+        KeyLengths(lengths)
     }
 
     #[inline]

@@ -20,7 +20,7 @@ fn text(key: &str, value: &str) -> Value {
 
 fn traces(blocks: &[(&[Value], Vec<Value>)]) -> Value {
     let block = |(attributes, spans): &(&[Value], _)| json!({"resource": {"attributes": attributes}, "scopeSpans": [{"scope": {"name": "lib"}, "spans": spans}]});
-    json!({"resourceSpans": Vec::from_iter(blocks.iter().map(block))})
+    json!({"resourceSpans": blocks.iter().map(block).collect::<Vec<_>>()})
 }
 
 fn logs(records: Vec<Value>) -> Value {
@@ -32,8 +32,9 @@ fn encode(signal: Signal, request: &Value) -> Vec<u8> {
 }
 
 fn edit(signal: Signal, settings: Value, request: &Value) -> Vec<u8> {
-    let field = |name, missing| {
-        Some(&settings[name]).filter(|value| !value.is_null()).cloned().unwrap_or(missing)
+    let field = |name, missing: Value| {
+        let value = &settings[name];
+        if value.is_null() { missing } else { value.clone() }
     };
     let [keep, drop] =
         ["keep", "drop"].map(|name| serde_json::from_value(field(name, json!([]))).unwrap());
@@ -92,12 +93,11 @@ fn json_of_each_kind_of_metric_keeps_its_numbers() {
     );
     assert_eq!(count_items(Signal::Metrics, &bytes), Ok(4));
     let request = ExportMetricsServiceRequest::decode(&*bytes).unwrap();
-    let data = Vec::from_iter(
-        request.resource_metrics[0].scope_metrics[0]
-            .metrics
-            .iter()
-            .flat_map(|metric| metric.data.clone()),
-    );
+    let data: Vec<_> = request.resource_metrics[0].scope_metrics[0]
+        .metrics
+        .iter()
+        .flat_map(|metric| metric.data.clone())
+        .collect();
     let [
         Data::Sum(sum),
         Data::Histogram(histogram),
@@ -180,11 +180,11 @@ fn a_renamed_attribute_replaces_another_and_is_removed_under_either_key() {
 fn filters_read_the_item_before_its_resource_and_leave_no_empty_block() {
     let settings = json!({"keep": [{"attributes": {"team": "shop|pay"}}], "drop": [{"name": "GET /health.*"}]});
     let cart = json!({"name": "GET /cart"});
-    let of_other = json!({"name": "a", "attributes": [text("team", "ads")]});
+    let other_team = json!({"name": "a", "attributes": [text("team", "ads")]});
     let shop = [text("team", "shop")];
     let ads = [text("team", "shopping")];
     let sent = traces(&[
-        (&shop, vec![json!({"name": "GET /healthz"}), cart.clone(), of_other]),
+        (&shop, vec![json!({"name": "GET /healthz"}), cart.clone(), other_team]),
         (&ads, vec![cart.clone()]),
     ]);
     assert_decodes_as::<ExportTraceServiceRequest>(
@@ -219,7 +219,7 @@ fn filters_see_each_exception_and_the_last_one_of_a_failed_span_as_its_error_typ
         let edited = edit(Signal::Traces, json!({"keep": [{"attributes": attributes}]}), &sent);
         let request = ExportTraceServiceRequest::decode(&*edited).unwrap();
         let spans = &request.resource_spans[0].scope_spans[0].spans;
-        assert_eq!(Vec::from_iter(spans.iter().map(|span| &*span.name)).join(" "), expected);
+        assert_eq!(spans.iter().map(|span| &*span.name).collect::<Vec<_>>().join(" "), expected);
     }
 }
 
@@ -240,8 +240,8 @@ fn a_log_record_without_a_severity_is_not_below_any() {
 
 #[test]
 fn parts_repeat_the_resource_and_lack_only_what_fits_into_none() {
-    let mut spans =
-        Vec::from_iter((0..100).map(|number| json!({"name": format!("span {number}")})));
+    let mut spans: Vec<_> =
+        (0..100).map(|number| json!({"name": format!("span {number}")})).collect();
     spans.insert(50, json!({"name": "x".repeat(300)}));
     let request = encode(Signal::Traces, &traces(&[(&[text("service.name", "shop")], spans)]));
     let mut names = Vec::new();
@@ -254,5 +254,5 @@ fn parts_repeat_the_resource_and_lack_only_what_fits_into_none() {
             );
         }
     }
-    assert_eq!(names, Vec::from_iter((0..100).map(|number| format!("span {number}"))));
+    assert_eq!(names, (0..100).map(|number| format!("span {number}")).collect::<Vec<_>>());
 }

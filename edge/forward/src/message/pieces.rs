@@ -8,10 +8,11 @@ use tributary_otlp::wire::BrokenWire;
 
 /// The fields that lead from a request to its items.
 const PATH: [u32; 3] = [1, 2, 2];
-/// The most bytes that the key and the length of a field on that path take.
+/// The maximum size of the key and the length of a field in `PATH`, in bytes.
 const FRAME_BYTES: usize = 6;
 
-/// The part of a request that is not divided yet. A clone is cheap, and remembers the place.
+/// Divides a request into pieces, each of which is a smaller request. A clone is cheap, and keeps
+/// the current position.
 ///
 /// A piece has several resources, or several scopes of one resource, or several items of one scope.
 /// It repeats the **common fields** above them, such as the resource.
@@ -43,9 +44,9 @@ struct Child {
 }
 
 impl<'a> Pieces<'a> {
-    /// Begins at `from`, which is 0 or an earlier [`Pieces::offset`]. Items whose common fields
-    /// have more than `max_common_bytes` are left out, so that the pieces are not many times as
-    /// large as the request.
+    /// Starts dividing a request at the offset `from`, which is 0 or an earlier [`Pieces::offset`].
+    /// Items whose common fields have more than `max_common_bytes` are dropped, so that the pieces
+    /// are not many times as large as the request.
     pub(crate) fn new(
         request: &'a [u8],
         from: usize,
@@ -145,8 +146,8 @@ impl<'a> Pieces<'a> {
     }
 
     fn next_child(&self) -> Result<Option<Child>, BrokenWire> {
-        let depth = self.levels.len().checked_sub(1);
-        depth.and_then(|depth| self.children(depth).next()).transpose()
+        let Some(depth) = self.levels.len().checked_sub(1) else { return Ok(None) };
+        self.children(depth).next().transpose()
     }
 
     /// The children that are still to come in a level.

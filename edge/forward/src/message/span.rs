@@ -17,7 +17,7 @@ const STATUS_CODE_ERROR: u64 = 2;
 #[derive(Default)]
 pub(crate) struct Span<'a> {
     pub(crate) encoded: &'a [u8],
-    /// All zeros if the span has no valid one.
+    /// The span's trace id, or all zeros if it has no valid one.
     pub(crate) trace: TraceId,
     state: &'a [u8],
     status: &'a [u8],
@@ -60,9 +60,11 @@ impl<'a> Span<'a> {
         if self.state.is_empty() {
             out.extend_from_slice(self.encoded);
         } else {
-            let others =
-                fields(self.encoded).flatten().filter(|field| !field.is(TRACE_STATE.field()));
-            others.for_each(|field| out.extend_from_slice(field.whole));
+            for field in fields(self.encoded).flatten() {
+                if !field.is(TRACE_STATE.field()) {
+                    out.extend_from_slice(field.whole);
+                }
+            }
         }
         put_message(out, TRACE_STATE.field(), &TraceState(self.state).after_sampling(threshold));
     }
@@ -80,7 +82,9 @@ pub(crate) fn each_span<R>(
         each_message(block, 2, |scope| {
             each_message(scope, 2, |span| {
                 let resource = resource.get_or_insert_with(|| read_resource(value(block, 1)));
-                Span::read(span).iter().for_each(|span| visit(resource, span));
+                if let Ok(span) = Span::read(span) {
+                    visit(resource, &span);
+                }
                 Ok(())
             })
         })

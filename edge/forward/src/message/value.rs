@@ -5,12 +5,13 @@ use tributary_otlp::wire::{BrokenWire, FIXED64, Key, LENGTH, VARINT};
 
 use super::mask::{MaskError, MaskSelection};
 
-/// The most arrays and maps that a value can have inside each other.
+/// The maximum nesting depth of arrays and maps in a value.
 const MAX_DEPTH: usize = 32;
-/// Replacements can add this many times its size to a value, and `GROWTH_BYTES` more.
+/// How much the replacements of masks may add to a value: this many times its size, plus
+/// `GROWTH_BYTES`.
 const GROWTH_FACTOR: usize = 3;
 const GROWTH_BYTES: usize = 1 << 10;
-/// The most that replacements can add to a value of any size.
+/// The maximum number of bytes that replacements may add to a value, whatever its size.
 const MAX_GROWTH_BYTES: usize = 1 << 20;
 
 const STRING: Key = Key::of(1, LENGTH);
@@ -99,7 +100,8 @@ impl ValueEdits<'_> {
         Ok(())
     }
 
-    /// The keys of a map are data, such as the users in a map of counts. So they are masked too.
+    /// Writes an entry of a map. Its key is masked too, because the keys of a map are data, such as
+    /// the users in a map of counts.
     fn put_entry(self, out: &mut Vec<u8>, entry: Field, depth: usize) -> Result {
         let masks = self.masks.below(&[value(entry.value, ENTRY_KEY)]);
         put_fields(out, entry, |out, field| match field.number() {
@@ -126,7 +128,8 @@ impl ValueEdits<'_> {
         Ok(())
     }
 
-    /// Returns whether a mask has matched.
+    /// Writes a text as the field `number`, masked and truncated. Returns whether a mask has
+    /// matched.
     fn put_string(self, out: &mut Vec<u8>, number: u32, text: &[u8]) -> Result<bool> {
         put_nested(out, number, |out| {
             let start = out.len();
@@ -144,7 +147,10 @@ pub(super) fn put_fields<'a>(
     mut put: impl FnMut(&mut Vec<u8>, Field<'a>) -> Result,
 ) -> Result {
     put_nested(out, message.key().field(), |out| {
-        fields(message.value).try_for_each(|field| put(out, field?))
+        for field in fields(message.value) {
+            put(out, field?)?;
+        }
+        Ok(())
     })
 }
 

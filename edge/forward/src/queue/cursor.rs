@@ -1,4 +1,4 @@
-//! The place of one destination in one queue, which the writer, the sender and evictions share.
+//! The position of one destination in one queue, which the writer, the sender and evictions share.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -62,7 +62,8 @@ impl Cursor {
         &self.metrics.name
     }
 
-    /// The indexes among which the destination lacks entries, if it lacks any.
+    /// The range of indexes that contains the destination's unsent entries, or `None` if it has
+    /// none.
     pub(crate) fn lacking(&self) -> Option<Range<Index>> {
         self.progress.lock().backlog()
     }
@@ -71,7 +72,8 @@ impl Cursor {
         self.progress.lock().has_unread()
     }
 
-    /// What the sender should read next, if it may have `window` batches.
+    /// The entries that the sender should read next, or `None` if there are none for now. `window`
+    /// is its maximum number of unfinished batches.
     pub(crate) fn plan(&self, window: usize) -> Option<Plan> {
         self.progress.lock().plan(window)
     }
@@ -100,7 +102,8 @@ impl Cursor {
         self.metrics.count_dropped(&self.account, reason, items, detail);
     }
 
-    /// Anyone can read the `reason`. The `detail` is only logged.
+    /// Records why the destination takes no data, and logs it. The `reason` is shown to anyone who
+    /// asks for the node's health. The `detail` is only logged.
     pub(crate) fn report_failure(&self, reason: String, detail: &str) {
         let mut status = self.status.lock();
         if !status.has_warned && self.metrics.failure_warnings.allows() {
@@ -124,7 +127,8 @@ impl Cursor {
         }
     }
 
-    /// Takes note that the configuration has changed, which may have solved the problem.
+    /// Records that the configuration has changed, and clears the last failure, which the change
+    /// may have fixed.
     pub(crate) fn report_change(&self, is_removed: bool) {
         let mut status = self.status.lock();
         status.problem = None;
@@ -151,7 +155,8 @@ impl Cursor {
         progress.add_entry(index, arrival_ms);
     }
 
-    /// Gives up the entries before `end`, and counts what the destination lacks of them.
+    /// Skips the entries before `end`, and counts their unsent items as dropped. `entries` has the
+    /// index and the number of items of each that is for this destination.
     pub(super) fn evict(&self, entries: &[(Index, u32)], end: Index, reason: DropReason) {
         let lost = self.progress.lock().evict(entries, end);
         let detail = if matches!(reason, DropReason::Removed) { REMOVED } else { QUEUE_FULL };
@@ -161,12 +166,13 @@ impl Cursor {
 }
 
 impl Attempt {
-    /// Takes note that `items` are sent or dropped, which are all before `next`.
+    /// Records that the batch is done up to `next`, and that this has sent or dropped `items` more
+    /// items.
     pub(crate) fn advance(&self, next: Bookmark, items: u64) {
         self.cursor.progress.lock().advance(self.batch, next, items);
     }
 
-    /// Has the entries of the batch sent one by one from now on.
+    /// Makes the sender send the batch's entries one by one from now on.
     pub(crate) fn forbid_joining(&self) {
         self.cursor.progress.lock().forbid_joining(self.batch);
     }

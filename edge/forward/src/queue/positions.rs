@@ -13,9 +13,9 @@ pub(crate) struct Positions(pub(super) BTreeMap<String, QueuePositions>);
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct QueuePositions {
-    /// The index of the first entry of which `backlogs` knows nothing.
+    /// The index of the first entry that `backlogs` does not account for.
     pub(super) next: u64,
-    /// For each destination with a backlog, the indexes among which that lies.
+    /// For each destination with a backlog, the range of indexes that contains its unsent entries.
     pub(super) backlogs: BTreeMap<String, Range<u64>>,
 }
 

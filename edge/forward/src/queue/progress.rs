@@ -20,20 +20,23 @@ pub(super) struct Progress {
     unread: Index,
     /// The index after the last entry for the destination.
     end: Index,
-    /// A time that is not after the arrival of the first unread entry.
+    /// A lower bound of the arrival time of the first unread entry, if one is known.
     unread_since_ms: Option<i64>,
 }
 
-/// The place at which a batch goes on. It can lie inside an entry that is sent in pieces.
+/// The position in a queue at which a batch continues. It can lie inside an entry that is sent in
+/// pieces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bookmark {
     pub(crate) index: Index,
-    /// The offset in the entry's uncompressed body, and the number of items before it.
+    /// The offset in the entry's uncompressed body.
     pub(crate) offset: usize,
+    /// The number of the entry's items before `offset`.
     pub(crate) items: u64,
-    /// The size of pieces that have fitted into a message after their edits.
+    /// The size that the next piece should have before its edits, learned from the pieces so far.
     pub(crate) piece_bytes: usize,
-    /// The size to which the edits have brought the pieces so far.
+    /// The total size of the entry's pieces so far, after their edits. It limits the work for one
+    /// entry.
     pub(crate) edited_bytes: usize,
 }
 
@@ -42,26 +45,28 @@ pub(crate) struct Bookmark {
 pub(crate) struct Plan {
     pub(crate) start: Bookmark,
     pub(crate) end: Index,
-    /// Whether the entries become a new batch, which may end earlier.
+    /// True if the entries form a new batch, which may end before `end`. False if an earlier batch
+    /// continues.
     pub(crate) is_new: bool,
     pub(crate) may_join: bool,
 }
 
 struct Batch {
-    /// The entries that are still in the queue. Their end identifies the batch.
+    /// The batch's entries that are still in the queue. The end of the range identifies the batch.
     entries: Range<Index>,
     next: Bookmark,
     arrival_ms: Option<i64>,
     is_in_flight: bool,
     may_join: bool,
-    /// The items that were sent or dropped, and those whose entries were evicted. Both count from
-    /// the batch's beginning, so their difference is what an eviction has cost.
+    /// The number of the batch's items that were sent or dropped.
     settled_items: u64,
+    /// The number of the batch's items whose entries were evicted. Like `settled_items`, it counts
+    /// from the batch's beginning, so their difference is what an eviction has cost.
     evicted_items: u64,
 }
 
 impl Bookmark {
-    /// The beginning of an entry.
+    /// The position at the beginning of the entry with this index.
     pub(crate) fn at(index: Index) -> Self {
         Bookmark { index, ..Bookmark::default() }
     }
@@ -72,7 +77,8 @@ impl Progress {
         Progress { unread: backlog.start, end: backlog.end, ..Progress::default() }
     }
 
-    /// The indexes among which the destination lacks entries, if it lacks any.
+    /// The range of indexes that contains the destination's unsent entries, or `None` if it has
+    /// none.
     pub(super) fn backlog(&self) -> Option<Range<Index>> {
         match self.batches.front() {
             Some(oldest) => Some(oldest.entries.start..self.end),
@@ -97,7 +103,8 @@ impl Progress {
         self.end = index.next();
     }
 
-    /// The oldest batch that has to go on, or else a new one, unless `window` batches are begun.
+    /// Plans the next round: it continues the oldest waiting batch, or else begins a new one.
+    /// Returns `None` if there is nothing to send, or `window` batches are unfinished.
     pub(super) fn plan(&self, window: usize) -> Option<Plan> {
         if let Some(batch) = self.batches.iter().find(|batch| batch.is_waiting()) {
             let may_join = batch.may_join && batch.next.offset == 0;
@@ -122,7 +129,10 @@ impl Progress {
         arrival_ms: Option<i64>,
     ) -> Option<Index> {
         if !plan.is_new {
-            let batch = self.batch(plan.end).filter(|batch| batch.next == plan.start)?;
+            let batch = self.batch(plan.end)?;
+            if batch.next != plan.start {
+                return None;
+            }
             batch.is_in_flight = true;
             return Some(plan.end);
         }
@@ -143,8 +153,8 @@ impl Progress {
         Some(read_end)
     }
 
-    /// Takes note that `items` of a batch in flight are sent or dropped, which are all before
-    /// `next`.
+    /// Records that a batch in flight is done up to `next`, and that this has sent or dropped
+    /// `items` more items.
     pub(super) fn advance(&mut self, batch: Index, next: Bookmark, items: u64) {
         let batch = self.batch(batch).expect(IN_FLIGHT);
         batch.next = next;
@@ -155,8 +165,8 @@ impl Progress {
         self.batch(batch).expect(IN_FLIGHT).may_join = false;
     }
 
-    /// Ends the flight of a batch. Returns the items that are lost because they were evicted
-    /// meanwhile, and have not arrived.
+    /// Records that a batch is no longer in flight. Returns the number of items that are lost,
+    /// because they were evicted meanwhile and have not arrived.
     pub(super) fn end_flight(&mut self, batch: Index) -> u64 {
         let batch = self.batch(batch).expect(IN_FLIGHT);
         batch.is_in_flight = false;
@@ -228,7 +238,7 @@ mod tests {
     }
 
     fn evict(progress: &mut Progress, end: u64) -> u64 {
-        progress.evict(&Vec::from_iter((0..end).map(|index| (Index(index), 10))), Index(end))
+        progress.evict(&(0..end).map(|index| (Index(index), 10)).collect::<Vec<_>>(), Index(end))
     }
 
     #[test]

@@ -14,8 +14,9 @@ pub(crate) struct QueueKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct QueueFolder {
     pub(super) key: QueueKey,
-    /// A queue that is removed and created again gets a higher number. Its indexes begin at 0
-    /// again, so the stored positions of the earlier one must not apply to it.
+    /// The number that distinguishes a queue from earlier ones with the same key. A queue that is
+    /// removed and created again gets a higher one. Its indexes begin at 0 again, so the stored
+    /// positions of the earlier queue must not apply to it.
     pub(super) number: u64,
 }
 

@@ -44,7 +44,8 @@ pub(crate) type NewCursor = (Arc<TenantQueue>, Arc<Cursor>);
 pub(crate) struct QueueSet {
     pub(crate) options: Options,
     pub(crate) metrics: Arc<MetricsByDestination>,
-    /// A full disk fails the deletions of all queues, again and again.
+    /// Limits the warnings about failed deletions. A full disk fails those of all queues, again and
+    /// again.
     pub(super) trim_warnings: Throttle,
     eviction_warnings: Throttle,
     files: Arc<dyn Files>,
@@ -53,7 +54,8 @@ pub(crate) struct QueueSet {
     next_number: AtomicU64,
     /// Held while entries are read in order to drop them, so that one at a time is in memory.
     evicting: tokio::sync::Mutex<()>,
-    /// Each cursor passes this channel once, which limits it.
+    /// The channel to the service that starts a sender for each new cursor. Each cursor is sent
+    /// once, which limits its length.
     new_cursors: mpsc::UnboundedSender<NewCursor>,
 }
 
@@ -114,8 +116,12 @@ impl QueueSet {
 
     /// Writes the positions, unless they equal those that are `stored`.
     pub(crate) async fn store_positions(&self, stored: &mut Positions) -> Result<(), DiskError> {
-        let of_queue = |queue: Arc<TenantQueue>| (queue.folder.to_string(), queue.positions());
-        let positions = Positions(self.all().into_iter().map(of_queue).collect());
+        let positions = Positions(
+            self.all()
+                .into_iter()
+                .map(|queue| (queue.folder.to_string(), queue.positions()))
+                .collect(),
+        );
         if positions != *stored {
             positions.write(&*self.files, &self.options.dir).await?;
             *stored = positions;
@@ -160,7 +166,7 @@ impl QueueSet {
         metrics
     }
 
-    /// A folder that no earlier queue has had.
+    /// Allocates the folder name for a new queue, with a number that no earlier queue has had.
     pub(super) fn new_folder(&self, key: QueueKey) -> QueueFolder {
         QueueFolder { key, number: self.next_number.fetch_add(1, Ordering::Relaxed) }
     }
@@ -225,19 +231,21 @@ impl QueueSet {
         let used_bytes = self.totals.disk_bytes.get() + admitted_bytes;
         let free_bytes = limit_bytes.checked_sub(used_bytes).ok_or_else(|| full("it"))?;
         let tenant = &queue.key().tenant;
-        let held_bytes = self.bytes_of(tenant) + admitted_bytes;
+        let held_bytes = self.tenant_bytes(tenant) + admitted_bytes;
         let fits = fits_share(held_bytes + bytes, free_bytes.saturating_sub(bytes))
             || !access.is_shared(tenant)
             || (admitted_bytes == 0 && !queue.has_backlog());
         if fits { Ok(()) } else { Err(full("the tenant's share of it")) }
     }
 
-    /// Whether segments have to be evicted, and this tenant has at least the average.
+    /// Whether this tenant's writer has to evict segments: the queues exceed their limit, and the
+    /// tenant has at least the average size.
     pub(super) fn has_to_evict(&self, tenant: &Tenant) -> bool {
-        self.needs_eviction() && {
-            let tenants = self.bytes_by_tenant();
-            self.bytes_of(tenant) * tenants.len() as u64 >= tenants.values().sum::<u64>()
+        if !self.needs_eviction() {
+            return false;
         }
+        let tenants = self.bytes_by_tenant();
+        self.tenant_bytes(tenant) * tenants.len() as u64 >= tenants.values().sum::<u64>()
     }
 
     fn needs_eviction(&self) -> bool {
@@ -246,7 +254,7 @@ impl QueueSet {
 
     fn largest_queue(&self) -> Option<Arc<TenantQueue>> {
         let (tenant, _) = self.bytes_by_tenant().into_iter().max_by_key(|(_, bytes)| *bytes)?;
-        self.queues_of(&tenant).into_iter().max_by_key(|queue| queue.bytes())
+        self.tenant_queues(&tenant).into_iter().max_by_key(|queue| queue.bytes())
     }
 
     fn bytes_by_tenant(&self) -> BTreeMap<Tenant, u64> {
@@ -257,14 +265,16 @@ impl QueueSet {
         tenants
     }
 
-    fn bytes_of(&self, tenant: &Tenant) -> u64 {
-        self.queues_of(tenant).iter().map(|queue| queue.bytes()).sum()
+    fn tenant_bytes(&self, tenant: &Tenant) -> u64 {
+        self.tenant_queues(tenant).iter().map(|queue| queue.bytes()).sum()
     }
 
-    fn queues_of(&self, tenant: &Tenant) -> Vec<Arc<TenantQueue>> {
+    fn tenant_queues(&self, tenant: &Tenant) -> Vec<Arc<TenantQueue>> {
         let queues = self.queues.lock();
-        let of_signal = |signal| queues.get(&QueueKey { tenant: tenant.clone(), signal }).cloned();
-        Signal::ALL.into_iter().filter_map(of_signal).collect()
+        Signal::ALL
+            .into_iter()
+            .filter_map(|signal| queues.get(&QueueKey { tenant: tenant.clone(), signal }).cloned())
+            .collect()
     }
 }
 

@@ -48,8 +48,11 @@ impl TenantQueue {
         let in_log = |index| next.min(Index(index));
         let mut cursors = BTreeMap::new();
         for (name, Range { start, end }) in stored.backlogs {
-            let cursor =
-                Cursor::new(metrics.of(&name), account.clone(), in_log(start)..in_log(end));
+            let cursor = Cursor::new(
+                metrics.for_destination(&name),
+                account.clone(),
+                in_log(start)..in_log(end),
+            );
             cursors.insert(name, cursor);
         }
         let mut reader = RecordReader::new(log.clone(), in_log(stored.next));
@@ -110,13 +113,14 @@ impl TenantQueue {
         QueuePositions { next: state.next.0, backlogs: backlogs.collect() }
     }
 
-    /// The entries are durable on return. Returns the cursors of destinations that had none.
+    /// Appends entries to the log, and syncs them. Returns the new cursors, for the destinations
+    /// that had none in this queue.
     pub(super) async fn append(
         &self,
         entries: &[&AddressedEntry],
         segment_bytes: u64,
     ) -> Result<Vec<Arc<Cursor>>, LogError> {
-        let records = Vec::from_iter(entries.iter().map(|entry| entry.encode()));
+        let records: Vec<_> = entries.iter().map(|entry| entry.encode()).collect();
         let _changing = self.changing.lock().await;
         self.log.set_segment_bytes(segment_bytes).await;
         let first = self.log.append(&records).await?;
@@ -146,7 +150,7 @@ impl TenantQueue {
         self.log.trim(end).await
     }
 
-    /// Gives up the oldest segment of the backlog of a destination that was removed.
+    /// Drops and counts the oldest segment of the backlog of a destination that was removed.
     pub(super) async fn abandon_oldest_segment(&self, cursor: &Arc<Cursor>) {
         if let Some(lacking) = cursor.lacking() {
             let end = self.log.end_of_segment(lacking.start).await.min(lacking.end);
@@ -175,7 +179,8 @@ impl TenantQueue {
         lacking.map(|lacking| lacking.start).min().unwrap_or(state.next)
     }
 
-    /// Returns the cursors that are new.
+    /// Adds an entry to the cursor of each of its destinations. Returns the cursors that had to be
+    /// created.
     fn add_to_cursors(
         &self,
         state: &mut State,
@@ -185,7 +190,11 @@ impl TenantQueue {
         let mut new_cursors = Vec::new();
         for name in addressed.recipients.names() {
             if !state.cursors.contains_key(name) {
-                let cursor = Cursor::new(self.metrics.of(name), self.account.clone(), index..index);
+                let cursor = Cursor::new(
+                    self.metrics.for_destination(name),
+                    self.account.clone(),
+                    index..index,
+                );
                 state.cursors.insert(name.into(), cursor.clone());
                 new_cursors.push(cursor);
             }

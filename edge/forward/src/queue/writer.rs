@@ -29,13 +29,15 @@ const TRIM_EVERY: Duration = Duration::from_millis(500);
 const REMOVE_AFTER: Duration = Duration::from_secs(300);
 /// The number of queues that are written and synced at once. Each write blocks a thread.
 const WRITE_SLOTS: usize = 16;
-/// A write copies its entries, so it takes one slot for each of these, and at most half of all.
+/// The bytes of a write for which it takes one slot, since it copies its entries. No write takes
+/// more than half of all slots.
 const SLOT_BYTES: usize = 1 << 20;
 
 /// The writers of all queues.
 pub(crate) struct Writers {
     queues: Arc<QueueSet>,
-    /// The receivers' memory for bodies limits these channels, because each element has a body.
+    /// The channel to each queue's writer. The receivers' memory for bodies limits their length,
+    /// because each element holds a body.
     inboxes: Mutex<BTreeMap<QueueKey, mpsc::UnboundedSender<Append>>>,
     pub(crate) slots: Budget,
     new_tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
@@ -46,7 +48,7 @@ struct Writer {
     key: QueueKey,
     inbox: mpsc::UnboundedReceiver<Append>,
     queue: Option<Arc<TenantQueue>>,
-    /// The folder of an earlier queue. It has to go before another queue is created.
+    /// The folder of an earlier queue, which has to be removed before another queue is created.
     leftover: Option<QueueFolder>,
     remove_at: Instant,
 }
@@ -59,7 +61,8 @@ struct Append {
 }
 
 impl Writers {
-    /// The owner of `new_tasks` has to run them.
+    /// Creates a writer for each existing queue. The tasks of all writers are sent to `new_tasks`,
+    /// whose receiver has to run them.
     pub(crate) fn new(
         queues: Arc<QueueSet>,
         new_tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
@@ -153,7 +156,7 @@ impl Writer {
         }
         let slots = bytes.div_ceil(SLOT_BYTES).clamp(1, WRITE_SLOTS / 2);
         let permit = self.writers.slots.acquire(slots).await;
-        let entries = Vec::from_iter(admitted.iter().map(|append| &append.addressed));
+        let entries: Vec<_> = admitted.iter().map(|append| &append.addressed).collect();
         let written = queue.append(&entries, queues.segment_bytes(&queue)).await;
         drop(permit);
         // On a full disk, a log cannot begin the segment that would let it delete its last one.
@@ -162,7 +165,9 @@ impl Writer {
         let result = written
             .map(|new_cursors| queues.start_senders(&queue, new_cursors))
             .map_err(|error| IngestError::Queue(error.to_string()));
-        admitted.into_iter().for_each(|append| append.answer(result.clone()));
+        for append in admitted {
+            append.answer(result.clone());
+        }
         if queues.has_to_evict(&self.key.tenant) {
             queues.evict().await;
         }
@@ -181,7 +186,7 @@ impl Writer {
         Ok(queue)
     }
 
-    /// Frees what all destinations have.
+    /// Deletes the entries that all destinations have, and removes the whole queue once it is idle.
     async fn tidy(&mut self) -> Result<(), LogError> {
         if let Some(queue) = self.queue.clone() {
             let queues = &self.writers.queues;
@@ -207,7 +212,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes the inbox if the writer has nothing left to do, and returns whether it has.
+    /// Removes the writer's inbox if it has nothing left to do. Returns `true` if it did so, and
+    /// the writer has to end.
     fn retire(&self) -> bool {
         if self.queue.is_some() || self.leftover.is_some() {
             return false;

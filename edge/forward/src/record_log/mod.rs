@@ -19,7 +19,7 @@ pub(crate) use tail::TailMemory;
 
 /// The size of the waiting requests that one group commit takes, in bytes.
 pub(crate) const APPEND_BYTES: usize = 4 << 20;
-/// The largest size of segments. Disk space is freed by whole segments.
+/// The maximum size of a segment, in bytes. Disk space is freed by whole segments.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = 8 << 20;
 
 pub(crate) struct RecordLog {
@@ -58,7 +58,7 @@ impl RecordLog {
             totals.damaged.add(damage.to.0 - damage.from.0);
             warn!("the forwarding queue is damaged, so check the disk: {damage}");
         }
-        let extent = Extent::of(&segments);
+        let extent = Extent::from_log(&segments);
         totals.disk_bytes.add(extent.bytes);
         Ok(Arc::new(RecordLog {
             segments: segments.into(),
@@ -72,7 +72,7 @@ impl RecordLog {
         *self.extent.lock()
     }
 
-    /// Returns the index of the first record. The records are durable on return.
+    /// Appends records and syncs them. Returns the index of the first one.
     pub(crate) async fn append(&self, records: &[[Bytes; 2]]) -> Result<Index, LogError> {
         let mut segments = self.segments.lock().await;
         let first = segments.next_index();
@@ -105,13 +105,13 @@ impl RecordLog {
         self.segments.lock().await.end_of_segment(index)
     }
 
-    /// About how many bytes of the log begin at this index.
+    /// The approximate size of the records from this index on, in bytes.
     pub(crate) async fn bytes_from(&self, index: Index) -> u64 {
         self.segments.lock().await.bytes_from(index)
     }
 
     fn follow(&self, segments: &SegmentLog) {
-        let latest = Extent::of(segments);
+        let latest = Extent::from_log(segments);
         let earlier = std::mem::replace(&mut *self.extent.lock(), latest);
         self.totals.disk_bytes.add(latest.bytes.wrapping_sub(earlier.bytes));
     }
@@ -124,7 +124,7 @@ impl Drop for RecordLog {
 }
 
 impl Extent {
-    fn of(segments: &SegmentLog) -> Self {
+    fn from_log(segments: &SegmentLog) -> Self {
         Extent {
             first: segments.first_index(),
             next: segments.next_index(),

@@ -22,7 +22,7 @@ impl RecordReader {
         RecordReader { log, next, files: None }
     }
 
-    /// The index after all that was read or skipped.
+    /// The index after the last record that was read or skipped.
     pub(crate) fn position(&self) -> Index {
         self.next
     }
@@ -35,10 +35,13 @@ impl RecordReader {
     /// Skips the records before `index`.
     pub(crate) fn skip_to(&mut self, index: Index) {
         self.next = self.next.max(index);
-        self.files.iter_mut().for_each(|(files, _)| files.skip_to(index));
+        if let Some((files, _)) = &mut self.files {
+            files.skip_to(index);
+        }
     }
 
-    /// Returns `None` at the end of the log. After an error, the same record can be read again.
+    /// Reads and decodes the next record. Returns `None` at the end of the log. After an error, the
+    /// same record can be read again.
     pub(crate) async fn read_with<T>(
         &mut self,
         decode: fn(Bytes) -> Option<T>,

@@ -9,12 +9,13 @@ use tokio::time::Instant;
 use tributary_runtime::Gauge;
 use tributary_wal::Index;
 
-/// How long records stay, so that the memory goes to the logs that are being written.
+/// How long records stay in memory. It is short, so that the memory goes to the logs that are being
+/// written.
 const KEEP_FOR: Duration = Duration::from_secs(1);
 /// The memory of a record beside its content, in bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
-/// The memory that the tails of several logs share. By default there is none.
+/// The memory budget that the tails of several logs share. The default budget is zero.
 #[derive(Default)]
 pub(crate) struct TailMemory {
     limit_bytes: u64,
@@ -45,7 +46,8 @@ impl Tail {
         Tail { memory, writes: VecDeque::new() }
     }
 
-    /// If the memory is full, this tail gives up its oldest records, and at last the new ones.
+    /// Adds the records of one append. If the shared memory is full, this tail evicts its oldest
+    /// records, and finally the new ones.
     pub(super) fn add(&mut self, first: Index, records: Vec<Bytes>) {
         let bytes =
             records.iter().map(|record| (record.len() + RECORD_OVERHEAD_BYTES) as u64).sum();

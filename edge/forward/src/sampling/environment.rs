@@ -15,11 +15,13 @@ use crate::forwarding_handle::ForwardingHandle;
 const LARGE_REQUESTS: usize = 2;
 
 pub struct SamplerOptions {
-    /// The folder in which each tenant has one of its own.
+    /// The folder in which each tenant has a subfolder for its waiting log.
     pub dir: String,
-    /// The size of all waiting logs, and of what is in memory of them. Near these limits, spans
-    /// wait for a shorter time.
+    /// The maximum size of all waiting logs on disk. Near this limit, spans wait for a shorter
+    /// time.
     pub disk_bytes: u64,
+    /// The maximum memory of the waiting logs' indexes. Near this limit, spans wait for a shorter
+    /// time.
     pub memory_bytes: u64,
     pub files: Arc<dyn Files>,
     pub clock: Arc<dyn Clock>,
@@ -35,7 +37,7 @@ pub(super) struct Environment {
     pub(super) large_requests: Budget,
 }
 
-/// The sums over all tenants.
+/// The number of tenants with a sampler, and the disk space and memory that all of them use.
 #[derive(Default)]
 pub(super) struct Usage {
     pub(super) tenants: Gauge,
@@ -57,12 +59,12 @@ impl Environment {
         if bytes >= LARGE_BYTES { Some(self.large_requests.acquire(1).await) } else { None }
     }
 
-    /// Whether all tenants together use more than this part of a limit, and this one more than its
-    /// equal share of that.
+    /// Whether, for disk space or memory, all tenants together use more than the fraction `part` of
+    /// the limit, and the tenant with the index `own` uses more than its equal share of that.
     pub(super) fn is_above(&self, part: f64, own: &Waiting) -> bool {
         let Environment { options, usage, .. } = self;
-        let exceeds = |own: u64, all: &Gauge, limit: u64| {
-            all.get().min(own * usage.tenants.get()) as f64 > part * limit as f64
+        let exceeds = |own: u64, total: &Gauge, limit: u64| {
+            total.get().min(own * usage.tenants.get()) as f64 > part * limit as f64
         };
         exceeds(own.disk_bytes, &usage.disk_bytes, options.disk_bytes)
             || exceeds(own.memory_bytes, &usage.memory_bytes, options.memory_bytes)
@@ -70,7 +72,8 @@ impl Environment {
 }
 
 impl Usage {
-    /// Adds or removes records of a tenant, and keeps the sums right.
+    /// Runs `change` on a tenant's index, and adds the resulting change in disk space and memory to
+    /// the totals.
     pub(super) fn track<T>(
         &self,
         waiting: &mut Waiting,

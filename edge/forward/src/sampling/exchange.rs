@@ -19,7 +19,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) const ALONE: &str =
     "tail sampling decides alone, so traces that also reach other edges may be incomplete";
 
-/// Never returns.
+/// Exchanges a tenant's decisions with the relay at intervals. Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {
     let mut has_more = false;
     let mut has_warned = false;
@@ -50,12 +50,14 @@ pub(super) async fn run(sampler: &TenantSampler) {
     }
 }
 
-/// Returns whether neither side has more for the other.
+/// Sends this edge's decisions to the relay once, and stores those of other edges. Returns `true`
+/// if neither side has more for the other.
 async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     let Waiting { relay, relay_position: position, .. } = sampler.state().waiting;
     // The first request only finds the relay.
-    let most = if relay == 0 { 0 } else { Limit::DECISION_BYTES.allowed / Decision::BYTES };
-    let (own, published) = sampler.state().waiting.unpublished(most);
+    let max_decisions =
+        if relay == 0 { 0 } else { Limit::DECISION_BYTES.allowed / Decision::BYTES };
+    let (own, published) = sampler.state().waiting.unpublished(max_decisions);
     let (own, ages_seconds): (Vec<_>, _) = own.into_iter().unzip();
     let request = ShareDecisions {
         tenant: sampler.tenant.to_string(),
@@ -78,10 +80,11 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     sampler.check_capacity().map_err(|error| error.to_string())?;
     sampler.add_decisions(decisions, false).await.map_err(|error| error.to_string())?;
     sampler.state().waiting.relay_position = answer.position;
-    Ok(answer.relay == relay && !answer.has_more && own.len() < most)
+    Ok(answer.relay == relay && !answer.has_more && own.len() < max_decisions)
 }
 
-/// Leaves out what a new relay repeats. These decisions would take memory for another wait.
+/// The decisions in the relay's response that are new to this edge. A new relay repeats old ones,
+/// which would take memory for another wait.
 fn new_decisions(sampler: &TenantSampler, answer: &SharedDecisions) -> Vec<Decision> {
     let now_ms = sampler.environment.options.clock.now_ms();
     let wait_ms = sampler.policies().config.wait.as_ms() as i64;

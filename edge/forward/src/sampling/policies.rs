@@ -57,8 +57,9 @@ impl Policies {
         self.baseline.min(Threshold::from_probability(self.spans_per_second as f64 / rate.max(1.0)))
     }
 
-    /// The threshold of a budget differs between edges and over time. So it is no baseline: each
-    /// trace that passes it gets a decision.
+    /// Applies the policies to the spans of a request, and returns which traces are kept. `rate` is
+    /// the spans per second of all edges. The threshold of a budget differs between edges and over
+    /// time, so it is not a baseline: each trace that passes it gets a decision.
     pub(crate) fn apply(
         &self,
         request: &[u8],
@@ -70,9 +71,10 @@ impl Policies {
         let mut decisions = BTreeMap::new();
         let mut traces = Vec::new();
         let filters = |resource: &[u8]| {
-            Vec::from_iter(
-                self.conditional.iter().map(|policy| policy.filter.for_resource(resource)),
-            )
+            self.conditional
+                .iter()
+                .map(|policy| policy.filter.for_resource(resource))
+                .collect::<Vec<_>>()
         };
         each_span(request, filters, |filters, span| {
             let randomness = span.randomness();

@@ -2,7 +2,8 @@
 
 use tokio::time::Instant;
 
-/// The time after which a request has lost 63 % of its weight. SDKs export every five seconds.
+/// The time constant of the moving average, in seconds: after it, a request has lost 63 % of its
+/// weight. SDKs export every five seconds.
 const SMOOTHING_S: f64 = 5.0;
 
 #[derive(Default)]
@@ -22,7 +23,8 @@ impl SpanRate {
         self.own() + self.other_edges
     }
 
-    /// Adds a request, and returns the rate of all edges in its middle.
+    /// Adds a request's spans to this edge's rate. Returns the spans per second of all edges, with
+    /// half of these spans included.
     pub(super) fn add(&mut self, spans: u32) -> f64 {
         let before = self.own();
         let step = f64::from(spans) / SMOOTHING_S;

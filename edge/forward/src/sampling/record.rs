@@ -14,8 +14,8 @@ use crate::message::span::TraceId;
 
 const FORMAT: u8 = 2;
 
-/// A trace that is kept, with the threshold that it has passed. That of an exemplar's trace is
-/// [`Threshold::NEVER`].
+/// The decision to keep a trace, with the threshold that it has passed. For the trace of an
+/// exemplar, the threshold is [`Threshold::NEVER`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Decision {
     pub(crate) trace: TraceId,
@@ -42,7 +42,8 @@ pub(crate) struct Record {
     pub(crate) request: Option<AddressedEntry>,
 }
 
-/// A collision only makes the sampler read a request in vain.
+/// A 32-bit hash of a trace id, by which the sampler finds the requests with spans of that trace. A
+/// collision only makes it read a request in vain.
 pub(crate) fn hash(trace: TraceId) -> u32 {
     let id = u128::from_be_bytes(trace);
     ((id as u64 ^ ((id >> 64) as u64).rotate_left(29)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32)
@@ -53,8 +54,12 @@ impl Decision {
     pub(crate) const BYTES: usize = ShareDecisions::BYTES_PER_DECISION;
 
     pub(crate) fn encode_all(decisions: &[Decision]) -> Vec<u8> {
-        let bytes = |one: &Decision| one.trace.into_iter().chain(one.threshold.0.to_le_bytes());
-        decisions.iter().flat_map(bytes).collect()
+        decisions
+            .iter()
+            .flat_map(|decision| {
+                decision.trace.into_iter().chain(decision.threshold.0.to_le_bytes())
+            })
+            .collect()
     }
 
     pub(crate) fn decode_all(encoded: &[u8]) -> impl Iterator<Item = Decision> {
@@ -76,12 +81,12 @@ impl Record {
         w.fixed(time_ms.to_le_bytes());
         w.fixed(baseline.0.to_le_bytes());
         w.bytes(&Decision::encode_all(decisions));
-        w.bytes(&Vec::from_iter(traces.iter().flat_map(|hash| hash.to_le_bytes())));
+        w.bytes(&traces.iter().flat_map(|hash| hash.to_le_bytes()).collect::<Vec<_>>());
         w.raw(&head);
         [w.into_bytes().into(), body]
     }
 
-    /// Returns `None` for a record of another format.
+    /// Decodes a record of a waiting log. Returns `None` if it has another format.
     pub(crate) fn decode(record: Bytes) -> Option<Self> {
         let mut r = Reader::new(&record);
         let [FORMAT, is_own] = r.fixed().ok()? else { return None };

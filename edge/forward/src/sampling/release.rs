@@ -25,21 +25,21 @@ use crate::record_log::{APPEND_BYTES, RecordLog, RecordReader};
 
 /// The interval between two rounds. A request is read once for all decisions of a round.
 const ROUND_EVERY: Duration = Duration::from_secs(2);
-/// With long traces, each round may read much of the log again. The interval is then longer, so
-/// that this takes a tenth of the time.
+/// The pause after a round, as a multiple of the time that the round spent reading old requests
+/// again. With long traces that may be much of the log, and it then takes only a tenth of the time.
 const PAUSE_FACTOR: u32 = 10;
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// Nothing expires for this long after a start, so that the decisions arrive that were made while
-/// the edge was down.
+/// The time after a start in which no record expires by age, so that the decisions can arrive that
+/// were made while the edge was down.
 const CATCH_UP: Duration = Duration::from_secs(60);
-/// Records are evicted above this part of a limit. The rest is for those that arrive until the next
-/// round.
+/// The fraction of a limit above which records are evicted. The rest is for those that arrive until
+/// the next round.
 const EVICT_ABOVE: f64 = 0.875;
 
 pub(super) const EVICTING: &str = "tail sampling ends the wait of spans early, so long traces may be incomplete: raise forwarding.tail_sampling_max_size or memory, or lower the tenant's tail_sampling.wait";
 
-/// Never returns.
+/// Releases a tenant's kept spans in rounds, and deletes expired records. Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {
     let began = Instant::now();
     let mut pause = ROUND_EVERY;
@@ -90,7 +90,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Durati
         };
         let permit = sampler.environment.permit_for(request.plain_bytes as usize).await;
         match off_runtime_if_large(request.plain_bytes as usize, || {
-            kept_of(sampler, &new, &record, &request)
+            kept_entries(sampler, &new, &record, &request)
         }) {
             Ok(entries) => {
                 for entry in entries {
@@ -122,7 +122,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Durati
 
 /// The entries with those spans of a request that this round releases. There are several only if
 /// the thresholds make it too large.
-fn kept_of(
+fn kept_entries(
     sampler: &TenantSampler,
     new: &Range<Index>,
     record: &WaitingRecord,
@@ -155,7 +155,7 @@ fn kept_of(
     parts.into_iter().filter(|body| !body.is_empty()).map(entry).collect()
 }
 
-/// Waits until the queue has taken all entries.
+/// Appends entries to the forwarding queue, and retries until it has taken all.
 async fn forward(sampler: &TenantSampler, entries: Vec<AddressedEntry>) {
     let forwarder = &sampler.environment.options.forwarder;
     join_all(entries.into_iter().map(|addressed| async move {

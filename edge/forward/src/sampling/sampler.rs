@@ -22,7 +22,7 @@ use crate::forwarding_service::OpenError;
 
 /// How long a sampler that is stopped goes on, so that the traces that are ending now are decided.
 const LINGER: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A task of a tenant's sampler, with its name.
 type NewTask = (&'static str, BoxFuture<'static, ()>);
@@ -79,28 +79,37 @@ impl SamplerHandle {
         &self,
         traces: BTreeMap<Tenant, Vec<[u8; 16]>>,
     ) -> BoxFuture<'static, ()> {
-        let writes = traces.into_iter().filter_map(|(tenant, traces)| {
-            let sampler = self.of(&tenant).filter(|sampler| sampler.policies().config.exemplars)?;
-            let decisions =
-                traces.into_iter().map(|trace| Decision { trace, threshold: Threshold::NEVER });
-            Some(sampler.add_decisions(decisions.collect(), true).map(move |written| {
-                written.unwrap_or_else(
-                    |error| warn!(%tenant, "the traces of some exemplars are not kept: {error}"),
-                );
-            }))
-        });
+        let mut writes = Vec::new();
+        for (tenant, traces) in traces {
+            let Some(sampler) = self.for_tenant(&tenant) else { continue };
+            if !sampler.policies().config.exemplars {
+                continue;
+            }
+            let decisions = traces
+                .into_iter()
+                .map(|trace| Decision { trace, threshold: Threshold::NEVER })
+                .collect();
+            writes.push(sampler.add_decisions(decisions, true).map(move |written| {
+                if let Err(error) = written {
+                    warn!(%tenant, "the traces of some exemplars are not kept: {error}");
+                }
+            }));
+        }
         join_all(writes).map(drop).boxed()
     }
 
-    /// Why traces may be incomplete. Anyone can read these, so they name no tenant.
+    /// The current reasons why sampled traces may be incomplete. Anyone can read them, so they name
+    /// no tenant.
     pub fn problems(&self) -> Vec<&'static str> {
         let samplers = self.all();
-        let alone = samplers.iter().any(|sampler| sampler.is_alone()).then_some(exchange::ALONE);
-        let evicting = samplers
-            .iter()
-            .any(|sampler| sampler.has_evicted_lately())
-            .then_some(release::EVICTING);
-        alone.into_iter().chain(evicting).collect()
+        let mut problems = Vec::new();
+        if samplers.iter().any(|sampler| sampler.is_alone()) {
+            problems.push(exchange::ALONE);
+        }
+        if samplers.iter().any(|sampler| sampler.has_evicted_lately()) {
+            problems.push(release::EVICTING);
+        }
+        problems
     }
 
     pub fn collect(&self) -> Vec<Metric> {
@@ -115,18 +124,21 @@ impl SamplerHandle {
         vec![self.environment.large_requests.named("tail_sampling_large_requests")]
     }
 
-    /// The sampler of a tenant, if its traces are sampled here.
-    pub(crate) fn of(&self, tenant: &Tenant) -> Option<Arc<TenantSampler>> {
+    /// Returns a tenant's sampler, which is started if necessary. Returns `None` if this edge does
+    /// not sample the tenant's traces.
+    pub(crate) fn for_tenant(&self, tenant: &Tenant) -> Option<Arc<TenantSampler>> {
         let SamplerOptions { forwarder, access, .. } = &self.environment.options;
         let is_sampled = forwarder.takes(Signal::Traces, tenant, Audience::Sampled)
             && access.tenant_registry().sampling(tenant).is_some();
-        is_sampled.then(|| self.get_or_start(tenant))
+        if is_sampled { Some(self.get_or_start(tenant)) } else { None }
     }
 
     fn get_or_start(&self, tenant: &Tenant) -> Arc<TenantSampler> {
         let start = || {
             let (sampler, appends) = TenantSampler::new(tenant.clone(), self.environment.clone());
-            let [writing, releasing, exchanging] = [(); 3].map(|()| sampler.clone());
+            let writing = sampler.clone();
+            let releasing = sampler.clone();
+            let exchanging = sampler.clone();
             for task in [
                 (
                     "the writer of waiting spans",
@@ -155,12 +167,12 @@ impl SamplerHandle {
                 let until = Some(Instant::now() + LINGER);
                 let lags = |state: &State| state.last_in_step < until && state.waiting.is_active();
                 while lags(&sampler.state()) {
-                    sleep(LOOK_EVERY).await;
+                    sleep(POLL_INTERVAL).await;
                 }
                 let end = sampler.state().waiting.needed().end;
                 sampler.hurry.notify_one();
                 while sampler.state().waiting.released < end {
-                    sleep(LOOK_EVERY).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             }
         };

@@ -140,7 +140,7 @@ impl World {
     /// The next answer of this relay keeps these traces, and the later ones keep none.
     async fn answer_once(&self, relay: u64, traces: Range<u64>, age_seconds: Option<u32>) {
         let decision = |number| Decision { trace: trace(number), threshold: Threshold::ALWAYS };
-        let kept = Vec::from_iter(traces.map(decision));
+        let kept: Vec<_> = traces.map(decision).collect();
         let empty = SharedDecisions { relay, ..Default::default() };
         self.set_answer(Some(SharedDecisions {
             decisions: vec![Decision::encode_all(&kept).into()],
@@ -159,7 +159,7 @@ impl Running {
         self.forwarding.consume(request).await.map(drop)
     }
 
-    /// The value of each tenant.
+    /// The value of a metric for each tenant.
     fn metric(&self, name: &str) -> Vec<f64> {
         let metrics = self.forwarding.sampler.collect().into_iter();
         metrics
@@ -463,11 +463,9 @@ async fn a_budget_is_shared_with_the_other_edges_and_splits_no_trace_when_their_
         edge.send("a", spans(100 * second..100 * second + 200)).await.unwrap();
         sleep(Duration::from_secs(1)).await;
     }
-    world
-        .arrived_after(3)
-        .await
-        .iter()
-        .for_each(|(number, _)| *by_trace.entry(*number).or_default() += 1);
+    for (number, _) in world.arrived_after(3).await {
+        *by_trace.entry(number).or_default() += 1;
+    }
     assert!(by_trace.range(100..12_000).all(|(_, spans)| *spans == 2));
     assert_eq!([4000..5000, 9000..10_000].map(|traces| by_trace.range(traces).count()), [100, 250]);
 }

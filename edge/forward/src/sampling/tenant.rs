@@ -38,7 +38,8 @@ metric_specs! {
     Counter "tributary_tail_sampling_damaged_records_total" ["tenant"] => DAMAGED_RECORDS;
 }
 
-/// An edge counts as cut off when the relay has not answered for this long. An election takes less.
+/// The time without a response from the relay after which an edge counts as disconnected. An
+/// election takes less.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
 /// How long health reports that spans were evicted.
 const REPORT_EVICTION_FOR: Duration = Duration::from_secs(60);
@@ -50,7 +51,8 @@ pub(crate) struct TenantSampler {
     /// Ends the wait for the next round of the release.
     pub(super) hurry: Notify,
     log: OnceCell<Arc<RecordLog>>,
-    /// The receivers' memory for bodies limits this channel.
+    /// The channel to the writer of the waiting log. The receivers' memory for bodies limits its
+    /// length.
     appends: mpsc::UnboundedSender<Append>,
     policies: Mutex<Arc<Policies>>,
     state: Mutex<State>,
@@ -60,10 +62,11 @@ pub(crate) struct TenantSampler {
 pub(super) struct State {
     pub(super) waiting: Waiting,
     pub(super) rate: SpanRate,
-    /// Since when the edge waits for an answer of the relay.
+    /// The time since which the edge has waited for a response from the relay, or `None` if it is
+    /// not waiting.
     pub(super) unanswered_since: Option<Instant>,
     pub(super) last_eviction: Option<Instant>,
-    /// When the edge and the relay have last had all decisions of each other.
+    /// The last time at which the edge and the relay had all of each other's decisions.
     pub(super) last_in_step: Option<Instant>,
 }
 
@@ -85,7 +88,8 @@ pub(super) struct Append {
 }
 
 impl TenantSampler {
-    /// The receiver is for [`TenantSampler::write`].
+    /// Creates a tenant's sampler. The returned receiver has to be passed to
+    /// [`TenantSampler::write`].
     pub(super) fn new(
         tenant: Tenant,
         environment: Arc<Environment>,
@@ -136,8 +140,8 @@ impl TenantSampler {
         self.append(Record { summary, request: None }, Bytes::new())
     }
 
-    /// Only released records can be evicted, so the limits are reached if the release does not keep
-    /// up.
+    /// Fails if the tenant's waiting log has reached its share of the disk or memory limit. Only
+    /// released records can be evicted, so that happens if the release does not keep up.
     pub(super) fn check_capacity(&self) -> Result<(), IngestError> {
         if self.environment.is_above(1.0, &self.state().waiting) {
             self.hurry.notify_one();
@@ -174,7 +178,8 @@ impl TenantSampler {
         Ok(self.environment.options.files.replace(&self.path("progress"), text).await?)
     }
 
-    /// Never returns. All records that wait share one sync (group commit).
+    /// Writes the records from `appends` to the waiting log, and never returns. All records that
+    /// wait share one sync (group commit).
     pub(super) async fn write(&self, mut appends: mpsc::UnboundedReceiver<Append>) {
         while let Some(first) = appends.recv().await {
             let mut bytes = record_bytes(&first.encoded);
@@ -191,13 +196,14 @@ impl TenantSampler {
                 .await
                 .map_err(|error| IngestError::Queue(error.to_string()));
             for (at, Append { record, encoded, answer, .. }) in (0..).zip(batch) {
-                let _ = answer.send(written.clone().map(|first| {
+                if let Ok(first) = &written {
                     let record = in_memory(Index(first.0 + at), record, record_bytes(&encoded));
                     self.metrics.received_spans.add(record.spans.into());
                     self.environment
                         .usage
                         .track(&mut self.state().waiting, |waiting| waiting.add(record));
-                }));
+                }
+                let _ = answer.send(written.clone().map(drop));
             }
         }
     }
@@ -254,7 +260,7 @@ impl TenantSampler {
         async { answered.await.unwrap_or(Err(IngestError::Stopping)) }
     }
 
-    /// Returns the index of the first record.
+    /// Appends records to the waiting log, and returns the index of the first.
     async fn write_records(&self, records: Vec<[Bytes; 2]>) -> Result<Index, LogError> {
         self.log().await?.append(&records).await
     }

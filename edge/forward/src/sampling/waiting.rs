@@ -12,8 +12,8 @@ use tributary_wal::Index;
 use super::record::{Decision, Summary, hash};
 use crate::message::span::{Span, TraceId};
 
-/// Records stay this much longer than the tenant's `wait`. So a decision need not be repeated
-/// within this time, and it has time to travel.
+/// How much longer than the tenant's `wait` a record stays, in milliseconds. A decision need not be
+/// repeated within this time, and it has time to reach the other edges.
 pub(super) const MARGIN_MS: i64 = 15_000;
 /// The memory of a record besides its lists, in bytes.
 const RECORD_BYTES: usize = 160;
@@ -25,15 +25,16 @@ const KEPT_TRACE_BYTES: u64 = 76;
 pub(super) struct Waiting {
     records: VecDeque<Arc<WaitingRecord>>,
     kept: BTreeMap<TraceId, KeptTrace>,
-    /// The queue has all spans that the records before this one keep.
+    /// The index of the first record that is not released. The forwarding queue has all spans that
+    /// earlier records keep.
     pub(super) released: Index,
-    /// The relay has the own decisions before this position.
+    /// The position up to which the current relay has this edge's decisions.
     pub(super) published: DecisionPosition,
-    /// Earlier relays have got the own decisions before this position.
+    /// The position up to which earlier relays have received this edge's decisions.
     published_earlier: DecisionPosition,
-    /// The id of the relay that has answered last, and its position up to which the log has the
-    /// decisions of others.
+    /// The id of the relay that has responded last, or 0 if none has.
     pub(super) relay: u64,
+    /// The position in that relay up to which the log has the decisions of other edges.
     pub(super) relay_position: u64,
     pub(super) memory_bytes: u64,
     pub(super) disk_bytes: u64,
@@ -44,23 +45,28 @@ pub(super) struct WaitingRecord {
     pub(super) summary: Summary,
     pub(super) spans: u32,
     pub(super) disk_bytes: u64,
-    /// When a relay first had all its decisions, since the start of this process.
+    /// The time at which a relay first had all of the record's decisions. It is not kept across
+    /// restarts.
     pub(super) first_published: OnceLock<Instant>,
 }
 
 struct KeptTrace {
-    /// The lowest of its decisions.
+    /// The lowest threshold among the decisions that keep the trace.
     threshold: Threshold,
-    /// The records of its first and its last decision, and the time of the last.
+    /// The record with the first decision for the trace.
     first: Index,
+    /// The record with the last decision for the trace.
     last: Index,
+    /// The time of the last decision for the trace.
     last_ms: i64,
 }
 
-/// A record, and a number of its decisions.
+/// A position among the decisions of a waiting log: the index of a record, and the number of that
+/// record's decisions before the position.
 pub(super) type DecisionPosition = (Index, usize);
 
-/// One step of the release. It is a copy, so that requests need not wait while it is searched.
+/// The input of one round of the release. It is a copy, so that requests need not wait while it is
+/// searched.
 pub(super) struct Round {
     /// The records that are new since the last round.
     pub(super) new: Range<Index>,
@@ -70,8 +76,8 @@ pub(super) struct Round {
 }
 
 impl Waiting {
-    /// Whether a decision of this time adds nothing to one that was written a moment before it, or
-    /// later.
+    /// Whether a decision made at `time_ms` is redundant: the trace is already kept with the same
+    /// or a lower threshold, by a decision that is less than [`MARGIN_MS`] older.
     pub(super) fn knows(&self, decision: &Decision, time_ms: i64) -> bool {
         let known = self.kept.get(&decision.trace);
         known.is_some_and(|known| {
@@ -106,9 +112,10 @@ impl Waiting {
         &mut self,
         is_due: impl FnOnce(&Self, &Summary) -> bool,
     ) -> Option<Arc<WaitingRecord>> {
-        self.records
-            .front()
-            .filter(|oldest| oldest.index < self.released && is_due(self, &oldest.summary))?;
+        let oldest = self.records.front()?;
+        if oldest.index >= self.released || !is_due(self, &oldest.summary) {
+            return None;
+        }
         let record = self.records.pop_front()?;
         for Decision { trace, .. } in &record.summary.decisions {
             if self.kept.get(trace).is_some_and(|known| known.last == record.index) {
@@ -132,15 +139,15 @@ impl Waiting {
         self.records.iter().rev().any(|record| record.summary.is_own)
     }
 
-    /// Up to `most` own decisions that are not published, each with its age in seconds, and the
-    /// position after them. The age counts from the first publication, because a decision that has
-    /// waited for an outage to end is new to the other edges.
-    pub(super) fn unpublished(&self, most: usize) -> (Vec<(Decision, u32)>, DecisionPosition) {
+    /// Returns up to `limit` of this edge's unpublished decisions, each with its age in seconds,
+    /// and the position after them. The age counts from the first publication, because a decision
+    /// that has waited for an outage to end is new to the other edges.
+    pub(super) fn unpublished(&self, limit: usize) -> (Vec<(Decision, u32)>, DecisionPosition) {
         let mut decisions = Vec::new();
         let mut end = self.published;
         for record in self.records_from(self.published.0) {
             let left = record.own_decisions_from(self.published);
-            let (taken, rest) = left.split_at(left.len().min(most - decisions.len()));
+            let (taken, rest) = left.split_at(left.len().min(limit - decisions.len()));
             let age = record.first_published.get().map_or(0, |first| first.elapsed().as_secs());
             decisions.extend(taken.iter().map(|decision| (*decision, age as u32)));
             end = (record.index, record.summary.decisions.len() - rest.len());
@@ -160,7 +167,8 @@ impl Waiting {
         self.published = end;
     }
 
-    /// Begins to publish all own decisions again, and to read all of the others.
+    /// Switches to another relay, which gets all of this edge's decisions again, and whose
+    /// decisions are read from the beginning.
     pub(super) fn change_relay(&mut self, relay: u64) {
         self.published_earlier = self.published_earlier.max(self.published);
         self.published = DecisionPosition::default();
@@ -177,7 +185,7 @@ impl Waiting {
         let decisions =
             self.records_from(self.released).flat_map(|record| &record.summary.decisions);
         let firsts = decisions.filter(|decision| self.kept[&decision.trace].first >= self.released);
-        let decided = Vec::from_iter(firsts.map(|decision| hash(decision.trace)));
+        let decided: Vec<_> = firsts.map(|decision| hash(decision.trace)).collect();
         let searched = self.records_from(if decided.is_empty() { self.released } else { Index(0) });
         Round {
             new: self.released..self.needed().end,
@@ -186,8 +194,8 @@ impl Waiting {
         }
     }
 
-    /// The threshold of a span of `record`, if it is released in the round of the `new` records.
-    /// That holds for exactly one round if the span is kept.
+    /// Returns the sampling threshold for a span of `record` if the round with the `new` records
+    /// releases it, and otherwise `None`. A span that is kept is released in exactly one round.
     pub(super) fn releases(
         &self,
         new: &Range<Index>,
@@ -195,12 +203,14 @@ impl Waiting {
         span: &Span,
     ) -> Option<Threshold> {
         let baseline = record.summary.baseline;
-        let decided = || self.kept.get(&span.trace);
         if baseline.keeps(span.randomness()) {
-            let lowest = || decided().map_or(baseline, |decided| decided.threshold.min(baseline));
-            return new.contains(&record.index).then(lowest);
+            if !new.contains(&record.index) {
+                return None;
+            }
+            let decided = self.kept.get(&span.trace);
+            return Some(decided.map_or(baseline, |decided| decided.threshold.min(baseline)));
         }
-        let decided = decided()?;
+        let decided = self.kept.get(&span.trace)?;
         new.contains(&decided.first.max(record.index)).then_some(decided.threshold)
     }
 
@@ -232,10 +242,13 @@ impl Round {
         // Millions of hashes are looked up, and this bitmap of their first 18 bits answers for
         // nearly all.
         let mut bitmap = Box::new([0u64; 4096]);
-        let place = |hash: u32| ((hash >> 20) as usize, 1 << (hash >> 14 & 63));
-        decided.iter().map(|hash| place(*hash)).for_each(|(word, bit)| bitmap[word] |= bit);
+        let word_and_bit = |hash: u32| ((hash >> 20) as usize, 1 << (hash >> 14 & 63));
+        for hash in &decided {
+            let (word, bit) = word_and_bit(*hash);
+            bitmap[word] |= bit;
+        }
         let is_decided = |hash: &u32| {
-            let (word, bit) = place(*hash);
+            let (word, bit) = word_and_bit(*hash);
             bitmap[word] & bit != 0 && decided.binary_search(hash).is_ok()
         };
         records.retain(|record| {

@@ -132,7 +132,7 @@ fn deltas(name: &str, points: u64) -> String {
         let attributes = json!([{"key": "n", "value": {"intValue": n}}]);
         json!({"timeUnixNano": NOW_NS, "asInt": 100, "attributes": attributes})
     };
-    let points = Vec::from_iter((0..points).map(point));
+    let points: Vec<_> = (0..points).map(point).collect();
     let sum = json!({"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": points});
     let metrics = json!([{"name": name, "sum": sum}]);
     json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]}).to_string()

@@ -90,8 +90,8 @@ async fn requests_of_one_tenant_are_joined_and_a_rejected_one_is_dropped_alone()
         running.send(tenant, text).await.unwrap();
     }
     settle().await;
-    let mut tenants =
-        Vec::from_iter(server.accepted.lock().iter().map(|request| request.tenant.to_string()));
+    let mut tenants: Vec<_> =
+        server.accepted.lock().iter().map(|request| request.tenant.to_string()).collect();
     tenants.sort();
     assert_eq!(
         (tenants.join(""), server.items(), running.dropped("rejected")),
@@ -127,9 +127,12 @@ async fn gzip_goes_on_byte_for_byte_and_is_never_joined() {
         running.append(compressed.clone()).await.unwrap();
     }
     settle().await;
-    let bodies = Vec::from_iter(
-        server.accepted.lock().iter().map(|request| (request.is_gzip, request.body.clone())),
-    );
+    let bodies: Vec<_> = server
+        .accepted
+        .lock()
+        .iter()
+        .map(|request| (request.is_gzip, request.body.clone()))
+        .collect();
     assert_eq!(bodies, vec![(true, compressed.body); 2]);
 }
 

@@ -38,10 +38,10 @@ async fn only_the_tenant_that_has_the_most_loses_data_and_it_is_told() {
         assert!(disk.used_bytes() < LIMIT_BYTES + 2000);
     }
     server.come_up().await;
-    let lost = 500 - server.items_of("noisy");
+    let lost = 500 - server.items_for("noisy");
     assert!((455..475).contains(&lost), "{lost}");
     assert_eq!(running.rejections("noisy"), [("forward_queue_full".into(), lost)]);
-    assert_eq!((server.items_of("quiet"), running.rejections("quiet")), (20, vec![]));
+    assert_eq!((server.items_for("quiet"), running.rejections("quiet")), (20, vec![]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,12 +83,12 @@ async fn a_tenant_that_is_throttled_or_gets_no_response_delays_no_other() {
             running.send(tenant, "hello").await.unwrap();
         }
         sleep(SECOND / 5).await;
-        assert_eq!(server.items_of("shop"), sent);
+        assert_eq!(server.items_for("shop"), sent);
     }
     let received = server.received.lock();
-    let requests_of =
+    let requests_for =
         |tenant| received.iter().filter(|sent| sent.tenant.as_str() == tenant).count();
-    assert_eq!(["throttled", "hanging"].map(requests_of), [1, 4]);
+    assert_eq!(["throttled", "hanging"].map(requests_for), [1, 4]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,8 +118,8 @@ async fn tenants_with_small_and_large_requests_get_the_same_bytes_per_second() {
         }
     }
     sleep(20 * SECOND).await;
-    let large_bytes = 50_000 * server.items_of("large");
-    let small_bytes = 2000 * server.items_of("small");
+    let large_bytes = 50_000 * server.items_for("large");
+    let small_bytes = 2000 * server.items_for("small");
     assert!(small_bytes > 800_000, "{small_bytes}");
     assert!(large_bytes.abs_diff(small_bytes) <= 100_000, "{large_bytes} {small_bytes}");
 }
@@ -170,7 +170,7 @@ async fn after_an_outage_a_tenant_does_not_wait_for_the_timeouts_of_others_while
     sleep(11 * SECOND).await;
     time_out_all_but_shop(&server, || AT_ONCE);
     sleep(13 * SECOND).await;
-    assert_eq!(server.items_of("shop"), 1);
+    assert_eq!(server.items_for("shop"), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +182,7 @@ async fn tenants_that_keep_timing_out_leave_slots_to_one_that_has_recovered() {
     time_out_all_but_shop(&server, || AT_ONCE);
     sleep(11 * SECOND).await;
     for sent in 1..=60 {
-        assert_eq!(server.items_of("shop"), sent);
+        assert_eq!(server.items_for("shop"), sent);
         running.send("shop", "hello").await.unwrap();
         sleep(SECOND).await;
     }

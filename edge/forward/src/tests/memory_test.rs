@@ -12,7 +12,7 @@ fn adding(server: &Arc<Server>, name: &str) -> Destination {
 
 /// A request with 6 bytes for each resource, which has one log record.
 fn resources(tenant: &str, count: usize) -> Entry {
-    entry_of(tenant, nested(&[1, 2, 2], &[]).repeat(count))
+    entry_from_request(tenant, nested(&[1, 2, 2], &[]).repeat(count))
 }
 
 /// The size of the messages that a server has received, and that the forwarder still holds.
@@ -36,7 +36,7 @@ async fn requests_that_grow_take_no_memory_during_a_backoff_and_little_in_flight
     assert!((1..12 << 20).contains(&held_bytes(&hanging)), "{}", held_bytes(&hanging));
     running.send("shop", "hello").await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(hanging.items_of("shop"), 1);
+    assert_eq!(hanging.items_for("shop"), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,7 +50,10 @@ async fn each_item_of_a_request_in_pieces_arrives_once_although_every_third_mess
     let running = Running::start_large(vec![destination]).await;
     let small = nested(&[1, 2, 2], &[]).repeat(500);
     let too_large = nested(&[1, 2, 2, 5, 1], &vec![b'x'; 5 << 20]);
-    running.append(entry_of("shop", [&small[..], &too_large, &small].concat())).await.unwrap();
+    running
+        .append(entry_from_request("shop", [&small[..], &too_large, &small].concat()))
+        .await
+        .unwrap();
     settle().await;
     assert_eq!(server.items(), 1000);
     assert_eq!(running.rejections("shop"), [("forward_too_large".into(), 1)]);
@@ -88,10 +91,10 @@ async fn small_requests_go_on_while_a_large_one_holds_the_memory_and_other_large
     for sent in 1..=5 {
         running.send("shop", "hello").await.unwrap();
         sleep(Duration::from_secs(1)).await;
-        assert_eq!((server.items_of("shop"), server.items()), (sent, sent));
+        assert_eq!((server.items_for("shop"), server.items()), (sent, sent));
     }
     settle().await;
-    assert_eq!(["large", "medium", "larger"].map(|tenant| server.items_of(tenant)), [1; 3]);
+    assert_eq!(["large", "medium", "larger"].map(|tenant| server.items_for(tenant)), [1; 3]);
 }
 
 #[tokio::test(start_paused = true)]

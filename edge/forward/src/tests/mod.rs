@@ -34,8 +34,9 @@ const LIMIT_BYTES: u64 = 64 << 10;
 /// A test server, which rejects requests that contain the word "poison".
 struct Server {
     behaviour: Mutex<Behaviour>,
-    /// All requests, and those that it has accepted.
+    /// All requests that have reached the server.
     received: Mutex<Vec<Export>>,
+    /// The requests that the server has accepted.
     accepted: Mutex<Vec<Export>>,
 }
 
@@ -46,7 +47,7 @@ enum Response {
     /// The status 429, with `Retry-After`.
     Busy(Duration),
     Down,
-    /// None, until the exporter gives up after this time.
+    /// No response, until the exporter gives up after this time.
     Timeout(Duration),
     Never,
 }
@@ -109,7 +110,7 @@ impl Server {
         self.accepted.lock().iter().map(items_in).sum()
     }
 
-    fn items_of(&self, tenant: &str) -> u64 {
+    fn items_for(&self, tenant: &str) -> u64 {
         let accepted = self.accepted.lock();
         accepted.iter().filter(|request| request.tenant.as_str() == tenant).map(items_in).sum()
     }
@@ -173,14 +174,17 @@ impl Running {
     }
 
     fn dropped(&self, reason: &str) -> u64 {
-        let metrics = self.handle.collect(0).into_iter();
-        let of_reason = metrics.filter(|metric| metric.labels.contains(&("reason", reason.into())));
-        of_reason.map(|metric| metric.samples()[0].value as u64).sum()
+        self.handle
+            .collect(0)
+            .into_iter()
+            .filter(|metric| metric.labels.contains(&("reason", reason.into())))
+            .map(|metric| metric.samples()[0].value as u64)
+            .sum()
     }
 
     /// The rejections that a tenant can see, by reason.
     fn rejections(&self, tenant: &str) -> Vec<(String, u64)> {
-        Vec::from_iter(self.access.current_use().remove(tenant).unwrap_or_default().rejected)
+        self.access.current_use().remove(tenant).unwrap_or_default().rejected.into_iter().collect()
     }
 }
 
@@ -196,11 +200,11 @@ fn options(clients_wait: bool) -> Options {
 }
 
 fn entry(tenant: &str, text: &str) -> Entry {
-    entry_of(tenant, nested(&[1, 2, 2, 5, 1], text.as_bytes()))
+    entry_from_request(tenant, nested(&[1, 2, 2, 5, 1], text.as_bytes()))
 }
 
 /// The entry of a request with logs.
-fn entry_of(tenant: &str, request: Vec<u8>) -> Entry {
+fn entry_from_request(tenant: &str, request: Vec<u8>) -> Entry {
     Entry {
         signal: Signal::Logs,
         tenant: Tenant::new(tenant).unwrap(),

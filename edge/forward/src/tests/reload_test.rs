@@ -134,7 +134,7 @@ async fn the_rest_of_a_request_in_pieces_is_sent_with_the_new_settings() {
     let destination = Destination { message_bytes: 16 << 10, ..old.named("a") };
     let running = Running::start_large(vec![destination]).await;
     let request = nested(&[1, 2, 2, 5, 1], &[b'x'; 10_000]).repeat(5);
-    running.append(entry_of("shop", request)).await.unwrap();
+    running.append(entry_from_request("shop", request)).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     running.handle.set_destinations(vec![new.named("a")], &[]);
     settle().await;

@@ -8,7 +8,8 @@ use std::ops::Range;
 
 use tributary_otlp::escaped_code_unit;
 
-/// Finds the matches of one search in the text as it arrived. They must come in ascending order.
+/// Maps the matches of one search back to positions in the original text, which still has its
+/// escapes. The matches must come in ascending order.
 pub(super) struct Positions<'a> {
     text: &'a [u8],
     /// Whether the search reads the text without its escapes.
@@ -43,8 +44,9 @@ impl<'a> Positions<'a> {
         Positions { text, is_unescaped, next: next_escape(text, 0), removed_bytes: 0 }
     }
 
-    /// The range of a match in the text. It is widened to whole escapes, so that JSON stays valid.
-    pub(super) fn of(&mut self, found: Range<usize>) -> Range<usize> {
+    /// The range of a match in the original text. It is widened to whole escapes, so that JSON
+    /// stays valid.
+    pub(super) fn original_range(&mut self, found: Range<usize>) -> Range<usize> {
         self.around(found.start).start..self.around(found.end).end
     }
 

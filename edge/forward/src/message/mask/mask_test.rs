@@ -83,9 +83,9 @@ fn everywhere(signal: Signal, name: &str, content: &str, is_map: &[bool]) -> Vec
     encode(signal, &request)
 }
 
-/// Replaces each run of characters that belong to a match.
+/// Replaces each sequence of characters that belong to a match.
 fn masked(patterns: &[regex::Regex], text: &str) -> String {
-    let matches = Vec::from_iter(patterns.iter().flat_map(|pattern| pattern.find_iter(text)));
+    let matches: Vec<_> = patterns.iter().flat_map(|pattern| pattern.find_iter(text)).collect();
     let is_masked = |at: usize| matches.iter().any(|found| found.range().contains(&at));
     let mut masked = String::new();
     for (at, character) in text.char_indices() {

@@ -16,7 +16,7 @@ use super::keys::{is_valid_name, selects};
 mod escapes;
 mod pattern;
 
-/// The most masks of a destination. Each has one bit in a [`MaskSelection`].
+/// The maximum number of masks for one destination. Each has one bit in a [`MaskSelection`].
 const MAX_MASKS: usize = u32::BITS as usize;
 const MAX_REPLACEMENT_BYTES: usize = 64;
 /// The character that patterns see in place of a byte that is not valid UTF-8. Like U+FFFD, which
@@ -49,11 +49,11 @@ struct Mask {
 #[derive(Clone, Copy)]
 pub(super) struct MaskSelection<'a> {
     masks: &'a [Mask],
-    /// The masks without `keys`.
+    /// The masks without `keys`, which apply to all text.
     general: u32,
-    /// The masks whose `keys` have a key above this place.
+    /// The masks whose `keys` select one of the keys that enclose this place.
     named: u32,
-    /// The masks whose `except` has a key above this place.
+    /// The masks whose `except` selects one of the keys that enclose this place.
     excepted: u32,
 }
 
@@ -120,7 +120,7 @@ impl Mask {
 }
 
 impl MaskSelection<'_> {
-    /// The masks for the value that has these keys.
+    /// The selection of masks inside a nested value that has these keys.
     pub(super) fn below(self, keys: &[&[u8]]) -> Self {
         let is_selected = |name: &String| selects(name, keys);
         let named = bits(self.masks, |mask| mask.keys.iter().flatten().any(is_selected));
@@ -128,7 +128,8 @@ impl MaskSelection<'_> {
         MaskSelection { named: self.named | named, excepted: self.excepted | excepted, ..self }
     }
 
-    /// The masks for an integer. It becomes a text if it is masked, so a mask has to name its key.
+    /// The selection of masks for an integer value. Masking turns it into text, so only masks that
+    /// name its key apply.
     pub(super) fn for_integer(self) -> Self {
         MaskSelection { general: 0, ..self }
     }
@@ -159,7 +160,7 @@ impl MaskSelection<'_> {
                     let mut matches = mask.pattern.matches(view);
                     if let Some(found) = matches.next_match()? {
                         let mut positions = Positions::new(text, is_unescaped);
-                        pending.push((positions.of(found), mask, matches, positions));
+                        pending.push((positions.original_range(found), mask, matches, positions));
                     }
                 }
             }
@@ -180,7 +181,7 @@ impl MaskSelection<'_> {
             }
             masked_to = masked_to.max(Some(found.end));
             match matches.next_match()? {
-                Some(next) => *found = positions.of(next),
+                Some(next) => *found = positions.original_range(next),
                 None => {
                     pending.remove(first);
                 }

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::MaskError;
 
 const MAX_PATTERN_BYTES: usize = 4 << 10;
-/// The most memory that the compiled pattern takes for each direction.
+/// The maximum memory of a compiled pattern for each search direction, in bytes.
 const MAX_COMPILED_BYTES: usize = 1 << 20;
 /// How often the searches of one pattern may read each byte of a text, on average.
 pub(super) const MAX_READS_PER_BYTE: usize = 16;
@@ -124,7 +124,7 @@ impl TryFrom<String> for MaskPattern {
     }
 }
 
-/// Returns `None` if the pattern is too large.
+/// Compiles a pattern into lazy DFAs for both directions. Returns `None` if it is too large.
 fn compile(hir: &Hir) -> Option<Regex> {
     let build = |is_reverse, match_kind| {
         let config = NFA::config()
@@ -139,8 +139,8 @@ fn compile(hir: &Hir) -> Option<Regex> {
     Some(Regex::builder().build_from_dfas(forward, reverse))
 }
 
-/// A DFA cannot find the boundaries of Unicode's words. Those of ASCII are also the ones that the
-/// Collector uses, and they find a number in Chinese text, which has no spaces.
+/// Replaces a pattern's Unicode word boundaries, which a DFA cannot find, by those of ASCII. The
+/// Collector uses these too, and they find a number in Chinese text, which has no spaces.
 fn with_ascii_boundaries(hir: &Hir) -> Hir {
     let convert = |parts: &[Hir]| parts.iter().map(with_ascii_boundaries).collect();
     match hir.kind() {
@@ -201,7 +201,7 @@ mod tests {
         ) {
             let pattern = pattern.replace('ü', r"\xfc");
             let library = regex::Regex::new(&pattern.replace(r"\b", r"(?-u:\b)")).unwrap();
-            let expected = Vec::from_iter(library.find_iter(&text).map(|found| found.range()));
+            let expected: Vec<_> = library.find_iter(&text).map(|found| found.range()).collect();
             prop_assert_eq!(all_matches(&pattern, &text), Ok(expected));
         }
     }
