@@ -19,8 +19,8 @@ use tributary_http_client::{
 use tributary_receivers::serving::{RetryInfo, RpcStatus};
 use tributary_runtime::{Cause, Outcome};
 
-/// A connection of HTTP/2 carries all requests, so a dead one has to be noticed. gRPC servers
-/// reject pings that are more frequent.
+/// The interval of HTTP/2 keep-alive pings. One connection carries all requests, so a dead one has
+/// to be noticed. gRPC servers reject pings that are more frequent.
 const PING_EVERY: Duration = Duration::from_secs(300);
 const GRPC_PREFIX_BYTES: usize = 5;
 
@@ -104,7 +104,8 @@ fn http_outcome(mut response: Response) -> Outcome {
     response.outcome()
 }
 
-/// tonic's own reading of the status panics if its details are malformed.
+/// Interprets a gRPC response. The status is read here, because tonic's own parser panics if its
+/// details are malformed.
 fn grpc_outcome(mut response: Response) -> Outcome {
     let Ok(code) = response.header("grpc-status").parse().map(Code::from_i32) else {
         let what =
@@ -118,7 +119,7 @@ fn grpc_outcome(mut response: Response) -> Outcome {
         let message = response.body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
         return accepted(&response, message, response.body.starts_with(&[1]));
     }
-    response.body = Vec::from_iter(percent_decode_str(response.header("grpc-message"))).into();
+    response.body = percent_decode_str(response.header("grpc-message")).collect::<Vec<_>>().into();
     let text = response.text();
     let details = STANDARD_NO_PAD
         .decode(response.header("grpc-status-details-bin").trim_end_matches('='))
@@ -191,8 +192,8 @@ mod tests {
             (500, "text/plain", "", "rejected"),
             (503, "text/plain", "", "waits"),
         ] {
-            let headers =
-                HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]);
+            let mut headers = HeaderMap::new();
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
             assert_eq!(
                 kind(http_outcome(Response::new(
                     StatusCode::from_u16(status).unwrap(),
@@ -219,7 +220,7 @@ mod tests {
             assert_eq!(
                 kind(grpc_outcome(Response::new(
                     StatusCode::OK,
-                    HeaderMap::from_iter(headers),
+                    headers.into_iter().collect(),
                     Bytes::new()
                 ))),
                 expected,
@@ -231,7 +232,7 @@ mod tests {
     #[test]
     fn rejected_items_are_counted_in_a_response_that_is_compressed_or_cut() {
         for (repeats, is_gzip) in [(1, false), (1, true), (10_000, false), (10_000, true)] {
-            let error_message = String::from_iter((0..repeats).map(|n| format!("too old {n};")));
+            let error_message: String = (0..repeats).map(|n| format!("too old {n};")).collect();
             let partial = ExportTracePartialSuccess { rejected_spans: 3, error_message };
             let mut message =
                 ExportTraceServiceResponse { partial_success: Some(partial) }.encode_to_vec();

@@ -10,15 +10,18 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use prost::Message;
 use prost::encoding::decode_varint;
 
-/// The most bytes of a compressed response that are inflated.
+/// The maximum size to which a compressed response is inflated, in bytes. The rest is ignored.
 const MAX_INFLATED_BYTES: u64 = 16 << 10;
 
-/// The protobuf keys of the fields.
+/// The protobuf key of the response's field `partial_success`.
 const PARTIAL_SUCCESS: u8 = 0x0a;
+/// The protobuf key of the number of rejected items in a partial success.
 const REJECTED: u8 = 0x08;
+/// The protobuf key of the error message in a partial success.
 const ERROR_MESSAGE: u8 = 0x12;
 
-/// Reads a response, of which `message` may be only the beginning.
+/// Reads the partial success from an export response. `message` may be only the beginning of the
+/// response.
 pub(crate) fn read(message: &[u8], is_gzip: bool) -> ExportTracePartialSuccess {
     if is_gzip {
         let mut inflated = Vec::new();

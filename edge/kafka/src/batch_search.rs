@@ -34,7 +34,7 @@ impl BatchSearch {
         &self.tried
     }
 
-    /// The search that follows when the client has reported the batch again.
+    /// Halves the partitions that are being tried, after the client has reported the batch again.
     pub(crate) fn narrow(self) -> Self {
         Self::halve(self.tried)
     }

@@ -32,7 +32,8 @@ pub trait KafkaConsumer: Send + Sync {
     /// at the latest before the partition is revoked.
     fn commit(&self, topic: &str, partition: i32, next: u64) -> Result<(), KafkaError>;
 
-    /// Commits the offset 0. In contrast to that, `commit` never lowers an offset.
+    /// Commits the offset 0 for a partition. [`commit`](Self::commit) cannot do that, since it
+    /// never lowers an offset.
     fn reset_commit(&self, topic: &str, partition: i32) -> Result<(), KafkaError>;
 
     /// Makes `offset` the next message that is received from a partition.

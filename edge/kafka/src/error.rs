@@ -6,7 +6,8 @@ use thiserror::Error;
 pub enum KafkaError {
     #[error("this build cannot use Kafka: take a release, or the binary of 'make build'")]
     Unsupported,
-    /// The message names the property without its value, which may be a secret.
+    /// librdkafka has rejected a property. The message names it without its value, which may be a
+    /// secret.
     #[error("librdkafka does not accept the property {0}, or its value")]
     Property(String),
     #[error("{0}")]

@@ -21,9 +21,9 @@ use crate::options::SourceOptions;
 use crate::round::{Message, Partition, Round};
 use crate::source_status::SourceStatus;
 
-/// The messages that are counted together end with the one that reaches this size.
+/// The size of a round's messages at which no further one is read, in bytes.
 const ROUND_BYTES: usize = 8 << 20;
-/// What a message takes in memory besides its body.
+/// The memory that a message takes in addition to its body, in bytes.
 const MESSAGE_BYTES: usize = 128;
 /// How long a round waits for its first message.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,7 +37,8 @@ pub(crate) struct Fetcher {
     rebalances: u64,
     /// The next offset of each partition, if it is known.
     positions: BTreeMap<Partition, u64>,
-    /// A partition stays paused when it is revoked and assigned again.
+    /// The partitions that are paused in the client. One stays paused when it is revoked and
+    /// assigned again.
     paused: BTreeSet<Partition>,
     search: Option<BatchSearch>,
     /// The partition in which the last search has ended.
@@ -66,7 +67,7 @@ impl Fetcher {
         }
     }
 
-    /// Waits a moment for a message, and returns it with those that are there too.
+    /// Reads a round: waits briefly for a message, and returns it with all others that are ready.
     pub(crate) async fn read(&mut self) -> Round {
         self.search = self.search.take().and_then(BatchSearch::advance);
         let mut paused = BTreeSet::new();
@@ -104,25 +105,25 @@ impl Fetcher {
         }
     }
 
-    /// Goes on with a new client, and returns the old one.
+    /// Replaces the client by a new one, and returns the old one.
     pub(crate) fn replace(&mut self, consumer: Box<dyn KafkaConsumer>) -> Box<dyn KafkaConsumer> {
         self.paused.clear();
         self.status.record_rebalance(0);
         std::mem::replace(&mut self.consumer, consumer)
     }
 
-    /// Whether some partitions are not fetched on purpose.
+    /// Whether any partition is paused, so that the client deliberately does not fetch it.
     pub(crate) fn has_paused(&self) -> bool {
         !self.paused.is_empty()
     }
 
-    /// Has the client drop what it has fetched ahead, and fetch nothing until the next `read`.
+    /// Pauses all partitions until the next `read`. The client drops what it has fetched ahead.
     pub(crate) fn pause(&mut self) {
         self.pause_only(self.assignment().into_iter().collect());
     }
 
-    /// Polls the paused client, which frees its memory only then. Messages that must no longer be
-    /// counted are removed from `held`.
+    /// Polls the paused client for `duration`, since it frees its memory only while it is polled.
+    /// Messages that must no longer be counted are removed from `held`.
     pub(crate) async fn wait(&mut self, duration: Duration, held: &mut Round) {
         let deadline = Instant::now() + duration;
         while let Ok(received) = timeout_at(deadline, self.consumer.receive()).await {
@@ -216,7 +217,7 @@ impl Fetcher {
 
     /// Pauses these partitions, and resumes all others.
     fn pause_only(&mut self, paused: BTreeSet<Partition>) {
-        let changed = Vec::from_iter(paused.symmetric_difference(&self.paused).copied());
+        let changed: Vec<_> = paused.symmetric_difference(&self.paused).copied().collect();
         for partition @ (signal, number) in changed {
             let topic = &self.topics[&signal];
             let is_paused = paused.contains(&partition);

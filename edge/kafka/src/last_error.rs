@@ -13,7 +13,7 @@ const ERROR_VALID: Duration = Duration::from_secs(45);
 #[derive(Clone, Debug)]
 pub struct ClientError {
     pub cause: Cause,
-    /// What has happened, and what to check.
+    /// The message for users, which says what has happened and what to check.
     pub reason: String,
     /// The client's own text, which only the log has.
     pub detail: String,

@@ -6,10 +6,10 @@ use tributary_forward::Compression;
 use tributary_link::ClientTls;
 use tributary_model::{Encoding, Signal, Tenant};
 
-/// The space for the headers and the framing of a message.
+/// The space for the headers and the framing of a message, in bytes.
 const FRAMING_BYTES: u64 = 64 << 10;
 
-/// The most bytes that one byte of zstd can become. The other codecs of Kafka reach less.
+/// The highest compression ratio of zstd. The other codecs of Kafka reach less.
 const MAX_COMPRESSION_RATIO: usize = 32 << 10;
 
 /// The settings of librdkafka by name.
@@ -21,7 +21,7 @@ pub struct Brokers {
     pub addresses: Vec<String>,
     pub tls: Option<ClientTls>,
     pub sasl: Option<Sasl>,
-    /// The user's properties, which win over all others.
+    /// The user's own librdkafka properties, which override all others.
     pub properties: Properties,
 }
 
@@ -119,33 +119,33 @@ impl Brokers {
             (Some(_), Some(_)) => "sasl_ssl",
         };
         let brokers = self.addresses.join(",");
-        let mut all = vec![
+        let mut properties = vec![
             ("bootstrap.servers", &*brokers),
             ("security.protocol", protocol),
             ("client.id", "tributary"),
             ("socket.keepalive.enable", "true"),
         ];
         if let Some(tls) = &self.tls {
-            all.push((
+            properties.push((
                 "ssl.ca.location",
                 if tls.ca_file.is_empty() { "probe" } else { &tls.ca_file },
             ));
             if !tls.key_file.is_empty() {
-                all.extend([
+                properties.extend([
                     ("ssl.certificate.location", &*tls.cert_file),
                     ("ssl.key.location", &tls.key_file),
                 ]);
             }
         }
         if let Some(sasl) = &self.sasl {
-            all.extend([
+            properties.extend([
                 ("sasl.mechanism", &*sasl.mechanism),
                 ("sasl.username", &sasl.username),
                 ("sasl.password", &sasl.password),
             ]);
         }
-        all.extend(defaults);
-        let own = all.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        properties.extend(defaults);
+        let own = properties.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         own.chain(self.properties.clone()).collect()
     }
 }

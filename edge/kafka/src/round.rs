@@ -14,6 +14,6 @@ pub(crate) type Round = BTreeMap<Partition, VecDeque<Message>>;
 
 pub(crate) struct Message {
     pub(crate) offset: SourceOffset,
-    /// `None` if the client cannot decompress the message's batch.
+    /// The message's payload, or `None` if the client cannot decompress its batch.
     pub(crate) body: Option<Bytes>,
 }

@@ -34,9 +34,10 @@ use crate::options::{SourceOptions, fetch_limits};
 use crate::round::{Message, Partition, Round};
 use crate::source_status::SourceStatus;
 
-/// Messages of one partition are joined up to this size, so that they share a sync.
+/// The size up to which messages of one partition are joined so that they share a sync, in bytes.
 const JOINED_BYTES: usize = 1 << 20;
-/// The memory for what the messages of a round become, such as the protobuf of their JSON.
+/// The memory budget for decoding the messages of a round, for example from JSON to protobuf, in
+/// bytes.
 const DECODED_BYTES: usize = 128 << 20;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,8 +53,9 @@ pub struct SourceReader {
     status: Arc<SourceStatus>,
     sink: SourceSink,
     budget: BodyBudget,
-    /// The end of the messages that the edge has refused for now, by partition. They are joined in
-    /// the same way again, so that forwarding recognises them if it has queued them already.
+    /// For each partition, the offset of the last message in the request that the edge has refused
+    /// for now. The messages are joined in the same way again, so that forwarding recognises them
+    /// if it has queued them already.
     refused_ends: Mutex<BTreeMap<Partition, u64>>,
     /// The partition whose request was last tried alone. The next is chosen round-robin.
     last_retried: Option<Partition>,
@@ -81,7 +83,7 @@ impl SourceReader {
         for (name, bytes) in fetch_limits(sink.context.memory_limits.soft_bytes) {
             properties.entry(name.into()).or_insert_with(|| bytes.to_string());
         }
-        let topics = Vec::from_iter(options.topics.values().cloned());
+        let topics: Vec<_> = options.topics.values().cloned().collect();
         let status = Arc::<SourceStatus>::default();
         let reported = status.clone();
         let subscribe = move || librdkafka::subscribe(&properties, &topics, reported.clone());
@@ -145,8 +147,8 @@ impl SourceReader {
         let _ = timeout(CLOSE_TIMEOUT, self.fetcher.consumer.close()).await;
     }
 
-    /// Returns whether it has replaced the client. The new one begins at the committed offsets, and
-    /// what the journal has is skipped.
+    /// Replaces the client if the watchdog says so, and returns whether it did. The new one begins
+    /// at the committed offsets, and messages that the journal has are skipped.
     fn replace_stuck_client(&mut self) -> bool {
         if self.fetcher.has_paused() {
             self.status.record_working();
@@ -155,15 +157,18 @@ impl SourceReader {
             return false;
         }
         let source = &self.options.name;
-        let replaced = (self.subscribe)().map(|new| drop(self.fetcher.replace(new).close()));
-        match &replaced {
-            Ok(()) => {
+        match (self.subscribe)() {
+            Ok(new) => {
+                drop(self.fetcher.replace(new).close());
                 warn!(source, "the Kafka client does not work, and is replaced by a new one");
                 self.status.metrics.client_restarts.add(1);
+                true
             }
-            Err(error) => warn!(source, %error, "the Kafka client cannot be replaced"),
+            Err(error) => {
+                warn!(source, %error, "the Kafka client cannot be replaced");
+                false
+            }
         }
-        replaced.is_ok()
     }
 
     /// Counts the messages of a round. Those that the edge refuses for now stay in it.
@@ -203,8 +208,8 @@ impl SourceReader {
         }
     }
 
-    /// Takes messages from the front until the edge refuses one for now. Returns the end of those
-    /// that were new.
+    /// Counts a partition's messages, removing them from the front, until the edge refuses one for
+    /// now. Returns the offset of the last one that was not a duplicate.
     async fn count(
         &self,
         partition @ (signal, number): Partition,
@@ -244,7 +249,7 @@ impl SourceReader {
                 messages[0].body.clone()
             } else {
                 let bodies = messages.range(..length).filter_map(|message| message.body.as_deref());
-                Some(Vec::from_iter(bodies).concat().into())
+                Some(bodies.collect::<Vec<_>>().concat().into())
             };
             match self.consume(signal, body, end).await {
                 Ok(()) => status.metrics.accepted.add(length as u64),
@@ -296,7 +301,7 @@ impl SourceReader {
         Limit::KAFKA_MESSAGE_BYTES
             .check(body.len())
             .map_err(|error| IngestError::TooLarge(error.to_string()))?;
-        let _turn = if signal == Signal::Metrics && body.len() > JOINED_BYTES {
+        let _large_metrics_guard = if signal == Signal::Metrics && body.len() > JOINED_BYTES {
             Some(self.large_metrics.lock().await)
         } else {
             None

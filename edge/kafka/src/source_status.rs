@@ -14,7 +14,7 @@ use crate::watchdog::Watchdog;
 pub struct SourceStatus {
     pub last_error: LastError,
     pub(crate) metrics: SourceMetrics,
-    /// It changes when partitions are assigned or taken away.
+    /// The number of times that partitions were assigned or revoked.
     pub(crate) rebalances: Counter,
     pub(crate) watchdog: Mutex<Watchdog>,
     refusal: Mutex<Option<String>>,
@@ -66,22 +66,24 @@ impl SourceStatus {
 
     /// Why messages wait in Kafka, if they do.
     pub fn problem(&self) -> Option<String> {
-        let of_client = || self.last_error.get().map(|error| error.reason);
-        let of_watchdog = || {
-            let seconds = self.watchdog.lock().down_for()?.as_secs();
-            Some(format!(
-                "the client has lacked its group or the broker of a partition for {seconds} s, and is \
-                 replaced if that goes on; check the brokers, and the network to them"
-            ))
-        };
-        self.refusal()
-            .clone()
-            .or_else(of_client)
-            .or_else(of_watchdog)
-            .map(|reason| format!("messages wait in Kafka: {reason}"))
+        let reason = self.refusal().clone().or_else(|| self.client_problem())?;
+        Some(format!("messages wait in Kafka: {reason}"))
     }
 
-    /// Why the edge takes no messages now.
+    /// The client's current error, or else for how long it has not worked.
+    fn client_problem(&self) -> Option<String> {
+        if let Some(error) = self.last_error.get() {
+            return Some(error.reason);
+        }
+        let seconds = self.watchdog.lock().down_for()?.as_secs();
+        Some(format!(
+            "the client has lacked its group or the broker of a partition for {seconds} s, and is \
+             replaced if that goes on; check the brokers, and the network to them"
+        ))
+    }
+
+    /// Locks the reason why the edge currently refuses messages. It is `None` while the edge takes
+    /// them.
     pub(crate) fn refusal(&self) -> MutexGuard<'_, Option<String>> {
         self.refusal.lock()
     }

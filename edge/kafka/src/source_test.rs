@@ -324,7 +324,7 @@ struct Node {
 }
 
 impl Node {
-    /// Starts both, and lets them count what the topic has.
+    /// Starts the edge and the reader, and lets them count what the topic has.
     async fn start(kafka: &Kafka, disk: &MemoryDisk) -> Self {
         let mut node = Node::open(kafka, disk, Tenant::default()).await;
         node.run_edge();
@@ -414,7 +414,7 @@ impl Consumer for Recorder {
     fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
         let decoded = ExportTraceServiceRequest::decode(request.body.clone()).unwrap_or_default();
         let scopes = decoded.resource_spans.into_iter().flat_map(|block| block.scope_spans);
-        let names = Vec::from_iter(scopes.flat_map(|scope| scope.spans).map(|span| span.name));
+        let names: Vec<_> = scopes.flat_map(|scope| scope.spans).map(|span| span.name).collect();
         let refused = *self.refused.lock();
         if names.iter().any(|name| Some(name.as_str()) == refused) {
             return Err(IngestError::Overload { waiting_bytes: 0 });
@@ -477,7 +477,9 @@ impl Kafka {
     fn with_spans(partitions: [&[&str]; 2]) -> Self {
         let kafka = Kafka::default();
         for (partition, names) in partitions.into_iter().enumerate() {
-            names.iter().for_each(|name| kafka.produce(partition, request(name)));
+            for name in names {
+                kafka.produce(partition, request(name));
+            }
         }
         kafka
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tributary_runtime::Backoff;
 
-/// A source is down if its client has not confirmed for this long that it works. It does so every 5
-/// seconds.
+/// The time after which a source is down if its client has not confirmed that it works. A working
+/// client confirms that every 5 seconds.
 const DOWN_AFTER: Duration = Duration::from_secs(20);
 /// How long a client may be down before it is replaced. That doubles with each client that never
 /// works.
@@ -46,7 +46,8 @@ impl Watchdog {
 
     /// For how long no client has worked, if the source is down.
     pub(crate) fn down_for(&self) -> Option<Duration> {
-        Some(self.worked.elapsed()).filter(|silence| self.has_failed || *silence >= DOWN_AFTER)
+        let silence = self.worked.elapsed();
+        (self.has_failed || silence >= DOWN_AFTER).then_some(silence)
     }
 
     /// Returns true if the client has to be replaced now. The source stays down until the new one

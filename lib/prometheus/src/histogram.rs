@@ -51,8 +51,16 @@ struct Span {
     length: u32,
 }
 
-/// The `reset_hint` of a gauge. The others are not kept: like Prometheus, queries find resets by
-/// comparing samples.
+/// The positive or the negative buckets of a histogram, as the message has them. Integer counts are
+/// in `deltas`, and float counts in `counts`.
+struct EncodedBuckets {
+    spans: Vec<Span>,
+    deltas: Vec<i64>,
+    counts: Vec<f64>,
+}
+
+/// The `reset_hint` that marks a gauge histogram. Other hints are not kept: like Prometheus,
+/// queries find resets by comparing samples.
 const GAUGE: i32 = 3;
 const MAX_EXACT: f64 = (1u64 << 53) as f64;
 
@@ -64,20 +72,8 @@ impl Histogram {
         let has_integers = counts()
             .all(|count| (0.0..MAX_EXACT).contains(&count) && count.fract() == 0.0)
             && counts().sum::<f64>() == count;
-        let side = |buckets: &[(i32, f64)]| {
-            let counts = buckets.iter().map(|(_, count)| *count);
-            let mut last = 0;
-            let deltas = counts
-                .clone()
-                .map(|count| count as i64 - std::mem::replace(&mut last, count as i64));
-            if has_integers {
-                (spans(buckets), deltas.collect(), Vec::new())
-            } else {
-                (spans(buckets), Vec::new(), counts.collect())
-            }
-        };
-        let (negative_spans, negative_deltas, negative_counts) = side(&histogram.negative);
-        let (positive_spans, positive_deltas, positive_counts) = side(&histogram.positive);
+        let negative = EncodedBuckets::new(&histogram.negative, has_integers);
+        let positive = EncodedBuckets::new(&histogram.positive, has_integers);
         Histogram {
             count_int: has_integers.then_some(count as u64),
             count_float: (!has_integers).then_some(count),
@@ -86,12 +82,12 @@ impl Histogram {
             zero_threshold,
             zero_count_int: has_integers.then_some(zero_count as u64),
             zero_count_float: (!has_integers).then_some(zero_count),
-            negative_spans,
-            negative_deltas,
-            negative_counts,
-            positive_spans,
-            positive_deltas,
-            positive_counts,
+            negative_spans: negative.spans,
+            negative_deltas: negative.deltas,
+            negative_counts: negative.counts,
+            positive_spans: positive.spans,
+            positive_deltas: positive.deltas,
+            positive_counts: positive.counts,
             reset_hint: if histogram.is_gauge { GAUGE } else { 0 },
             time_ms,
             custom_values: histogram.custom_bounds.clone(),
@@ -138,13 +134,32 @@ impl Histogram {
     }
 }
 
+impl EncodedBuckets {
+    fn new(buckets: &[(i32, f64)], has_integers: bool) -> Self {
+        let spans = spans(buckets);
+        if !has_integers {
+            let counts = buckets.iter().map(|(_, count)| *count).collect();
+            return EncodedBuckets { spans, deltas: Vec::new(), counts };
+        }
+        let mut deltas = Vec::with_capacity(buckets.len());
+        let mut previous = 0;
+        for &(_, count) in buckets {
+            deltas.push(count as i64 - previous);
+            previous = count as i64;
+        }
+        EncodedBuckets { spans, deltas, counts: Vec::new() }
+    }
+}
+
 fn spans(buckets: &[(i32, f64)]) -> Vec<Span> {
+    let mut spans = Vec::new();
     let mut next = 0;
-    let span = |run: &[(i32, f64)]| Span {
-        offset: run[0].0 - std::mem::replace(&mut next, run[0].0 + run.len() as i32),
-        length: run.len() as u32,
-    };
-    buckets.chunk_by(|a, b| a.0 + 1 == b.0).map(span).collect()
+    for consecutive in buckets.chunk_by(|a, b| a.0 + 1 == b.0) {
+        let first = consecutive[0].0;
+        spans.push(Span { offset: first - next, length: consecutive.len() as u32 });
+        next = first + consecutive.len() as i32;
+    }
+    spans
 }
 
 fn buckets(
@@ -214,7 +229,10 @@ mod tests {
         fn histograms_of_integers_and_of_floats_survive_the_message(
             buckets in btree_map(-30..30i32, 1..100u32, 0..20), unit in prop_oneof![Just(1.0), Just(0.25)], is_gauge: bool,
         ) {
-            let positive = Vec::from_iter(buckets.into_iter().map(|(index, count)| (index, f64::from(count) * unit)));
+            let positive: Vec<_> = buckets
+                .into_iter()
+                .map(|(index, count)| (index, f64::from(count) * unit))
+                .collect();
             let count = positive.iter().map(|(_, count)| 2.0 * count).sum::<f64>() + 1.0;
             let negative = positive.clone();
             let histogram = NativeHistogram { is_gauge, schema: 2, count, zero_count: 1.0, positive, negative, ..Default::default() };

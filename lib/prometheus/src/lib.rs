@@ -9,10 +9,9 @@ pub mod remote_read;
 mod write_request;
 
 pub use histogram::Histogram;
-pub use write_request::{
-    SeriesPoints, Version, divide_into_requests, encode_write_request, written_samples,
-};
+pub use messages::SeriesPoints;
+pub use write_request::{Version, divide_into_requests, encode_write_request, written_samples};
 
-/// The header with which `tributary ctl import` marks its requests. They take no part in the
-/// elections of HA pairs.
+/// The header with which `tributary ctl import` marks its requests, so that they take no part in
+/// the elections of HA pairs.
 pub const IMPORT_HEADER: &str = "x-tributary-import";

@@ -4,7 +4,9 @@ use prost::Message;
 use tributary_model::{Labels, Point, keep_first_values};
 
 use crate::histogram::Histogram;
-use crate::write_request::SeriesPoints;
+
+/// A series with its samples, whose times ascend.
+pub type SeriesPoints = (Labels, Vec<Point>);
 
 /// The body of a remote write request, and the result of one query of remote read.
 #[derive(Message)]
@@ -33,7 +35,8 @@ struct Label {
 
 #[derive(Message)]
 pub(crate) struct Sample {
-    /// The bits of a double. Prost would leave out minus zero, as if it were zero.
+    /// The sample's value as the bits of a double. With the type `double`, prost would omit minus
+    /// zero, as if it were zero.
     #[prost(fixed64, tag = "1")]
     value: u64,
     #[prost(int64, tag = "2")]
@@ -53,9 +56,11 @@ impl TimeSeries {
     pub(crate) fn into_points(self) -> Result<SeriesPoints, String> {
         let labels =
             Labels::from_pairs(self.labels.iter().map(|label| (&label.name, &label.value)));
-        let mut points = Vec::from_iter(
-            self.samples.iter().map(|sample| (sample.time_ms, f64::from_bits(sample.value).into())),
-        );
+        let mut points: Vec<_> = self
+            .samples
+            .iter()
+            .map(|sample| (sample.time_ms, f64::from_bits(sample.value).into()))
+            .collect();
         for histogram in self.histograms {
             points.push(histogram.into_point().map_err(|error| format!("{labels}: {error}"))?);
         }

@@ -3,8 +3,7 @@
 
 use prost::Message;
 
-use crate::messages::{SeriesList, TimeSeries};
-use crate::write_request::SeriesPoints;
+use crate::messages::{SeriesList, SeriesPoints, TimeSeries};
 
 pub const HEADERS: [(&str, &str); 3] = [
     ("content-type", "application/x-protobuf"),
@@ -18,7 +17,7 @@ struct Request {
     queries: Vec<Query>,
 }
 
-/// Both times are included.
+/// A query for the samples of all matching series from `start_ms` to `end_ms`, both inclusive.
 #[derive(Message)]
 struct Query {
     #[prost(int64, tag = "1")]
@@ -53,7 +52,8 @@ pub fn encode_request(matchers: Vec<Matcher>, after_ms: i64, until_ms: i64) -> V
     snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).expect("it is short")
 }
 
-/// Fails if the body is larger than `max_bytes` when it is decompressed.
+/// Decodes the compressed body of a remote read response into its series. Fails if it is larger
+/// than `max_bytes` when decompressed.
 pub fn decode_response(body: &[u8], max_bytes: usize) -> Result<Vec<SeriesPoints>, String> {
     let invalid =
         |error: &dyn std::error::Error| format!("the answer is not one of remote read: {error}");

@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use serde::{Deserialize, Serialize};
-use tributary_model::{Labels, Point, points_bytes};
+use tributary_model::points_bytes;
 
 use crate::histogram::Histogram;
-use crate::messages::{Sample, SeriesList, TimeSeries, by_kind};
-
-/// A series with its samples, whose times ascend.
-pub type SeriesPoints = (Labels, Vec<Point>);
+use crate::messages::{Sample, SeriesList, SeriesPoints, TimeSeries, by_kind};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -39,17 +36,20 @@ impl Version {
     }
 }
 
-/// The number of floats and histograms that a receiver has written, by the headers that version
-/// 2.0 has added to its response. `header` returns the value of one. Without any, it is `None`.
+/// The number of floats and histograms that a receiver has written, according to the response
+/// headers of version 2.0. `header` looks up a header's value. Returns `None` if the response has
+/// none of these headers.
 pub fn written_samples<'a>(header: impl Fn(&str) -> &'a str) -> Option<u64> {
     let [floats, histograms, exemplars] = ["samples", "histograms", "exemplars"].map(|kind| {
         header(&format!("x-prometheus-remote-write-{kind}-written")).parse::<u64>().ok()
     });
-    floats.or(histograms).or(exemplars)?;
+    if floats.is_none() && histograms.is_none() && exemplars.is_none() {
+        return None;
+    }
     Some(floats.unwrap_or(0).saturating_add(histograms.unwrap_or(0)))
 }
 
-/// Version 2.0, whose labels are indexes of symbols.
+/// A remote write request of version 2.0, whose labels are indexes into its symbols.
 #[derive(Message)]
 struct SymbolRequest {
     #[prost(string, repeated, tag = "4")]
@@ -68,7 +68,7 @@ struct SymbolSeries {
     histograms: Vec<Histogram>,
 }
 
-/// A request ends once its labels and samples take this much memory.
+/// The memory of a request's labels and samples at which no further series is added, in bytes.
 const REQUEST_BYTES: usize = 1 << 20;
 
 /// Divides series into requests of about `samples` samples. No series is divided.
@@ -84,31 +84,32 @@ pub fn divide_into_requests(
             bytes += labels.bytes() + points_bytes(points);
             count >= samples || bytes >= REQUEST_BYTES
         };
-        let request;
-        (request, series) =
-            series.split_at(series.iter().position(fills).map_or(series.len(), |last| last + 1));
+        let length = series.iter().position(fills).map_or(series.len(), |last| last + 1);
+        let (request, rest) = series.split_at(length);
+        series = rest;
         (!request.is_empty()).then_some(request)
     })
 }
 
-/// Returns the compressed body.
+/// Encodes series as the body of a remote write request, compressed with snappy.
 pub fn encode_write_request(series: &[SeriesPoints], version: Version) -> Vec<u8> {
-    // Receivers append the floats of a message before its histograms, so each run of one kind gets
-    // a message of its own.
-    let runs = series.iter().flat_map(|(labels, points)| {
+    // Receivers append the floats of a message before its histograms, so each segment of samples of
+    // one kind gets a message of its own.
+    let segments = series.iter().flat_map(|(labels, points)| {
         points
             .chunk_by(|a, b| a.1.is_histogram() == b.1.is_histogram())
-            .map(move |run| (labels, run))
+            .map(move |segment| (labels, segment))
     });
     let message = match version {
         Version::One => {
-            SeriesList { series: runs.map(|(labels, run)| TimeSeries::new(labels, run)).collect() }
-                .encode_to_vec()
+            let series =
+                segments.map(|(labels, segment)| TimeSeries::new(labels, segment)).collect();
+            SeriesList { series }.encode_to_vec()
         }
         Version::Two => {
             let mut request = SymbolRequest { symbols: vec![String::new()], series: Vec::new() };
             let mut known = BTreeMap::new();
-            for (labels, run) in runs {
+            for (labels, segment) in segments {
                 let index = |text| {
                     *known.entry(text).or_insert_with(|| {
                         request.symbols.push(String::from(text));
@@ -117,7 +118,7 @@ pub fn encode_write_request(series: &[SeriesPoints], version: Version) -> Vec<u8
                 };
                 let labels =
                     labels.iter().flat_map(|(name, value)| [name, value]).map(index).collect();
-                let (samples, histograms) = by_kind(run);
+                let (samples, histograms) = by_kind(segment);
                 request.series.push(SymbolSeries { labels, samples, histograms });
             }
             request.encode_to_vec()

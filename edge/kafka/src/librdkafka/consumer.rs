@@ -28,15 +28,16 @@ use crate::source_status::SourceStatus;
 
 /// The id of a topic that the client does not know.
 const NO_TOPIC_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
-/// A broker responds to a fetch within half a second, and to a heartbeat every 3 seconds.
+/// The longest time without a response for which a broker counts as working. It responds to a fetch
+/// within half a second, and to a heartbeat every 3 seconds.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
 
 struct NativeConsumer(StreamConsumer<StatusReporter>);
 
 /// Passes on what librdkafka reports in the background.
 struct StatusReporter {
-    /// `close` replaces this by a status that is never read, so that the reports of an old client
-    /// cannot overwrite those of its successor.
+    /// The status that gets the reports. `close` replaces it by one that is never read, so that the
+    /// reports of an old client cannot overwrite those of its successor.
     status: Mutex<Arc<SourceStatus>>,
     /// The first offset of the undecodable batch whose error `recv` is about to return.
     undecodable: Mutex<Option<u64>>,
@@ -50,7 +51,7 @@ pub(crate) fn subscribe(
     let reporter = StatusReporter { status: status.into(), undecodable: Mutex::default() };
     let consumer: StreamConsumer<_> =
         config(properties).set_log_level(RDKafkaLogLevel::Debug).create_with_context(reporter)?;
-    consumer.subscribe(&Vec::from_iter(topics.iter().map(String::as_str)))?;
+    consumer.subscribe(&topics.iter().map(String::as_str).collect::<Vec<_>>())?;
     Ok(Box::new(NativeConsumer(consumer)))
 }
 
@@ -83,7 +84,7 @@ impl KafkaConsumer for NativeConsumer {
     fn assignment(&self) -> Vec<(String, i32)> {
         let Ok(assigned) = off_runtime(|| self.0.assignment()) else { return Vec::new() };
         let elements = assigned.elements();
-        elements.iter().map(|one| (one.topic().to_owned(), one.partition())).collect()
+        elements.iter().map(|element| (element.topic().to_owned(), element.partition())).collect()
     }
 
     fn set_paused(&self, topic: &str, partition: i32, is_paused: bool) -> Result<(), KafkaError> {
@@ -144,7 +145,8 @@ impl ClientContext for StatusReporter {
         // The code of this error depends on the codec and the damage, but its text does not.
         let undecodable = undecodable_offset(detail);
         *self.undecodable.lock() = undecodable;
-        let error = undecodable.map_or(error, |_| NativeError::Global(Code::BadCompression));
+        let error =
+            if undecodable.is_some() { NativeError::Global(Code::BadCompression) } else { error };
         let status = self.status();
         report(&status.last_error, &error, detail);
         if error.rdkafka_error_code().is_some_and(is_fatal) {
@@ -154,7 +156,7 @@ impl ClientContext for StatusReporter {
 
     fn stats(&self, statistics: Statistics) {
         let partitions = statistics.topics.values().flat_map(|topic| topic.partitions.values());
-        let read = Vec::from_iter(partitions.filter(|partition| partition.desired));
+        let read: Vec<_> = partitions.filter(|partition| partition.desired).collect();
         let status = self.status();
         status.set_lag(read.iter().copied().map(lag).sum());
         if is_working(&statistics, &read) {
@@ -166,7 +168,8 @@ impl ClientContext for StatusReporter {
 
 impl ConsumerContext for StatusReporter {
     fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        let partitions = if let Rebalance::Assign(all) = rebalance { all.count() } else { 0 };
+        let partitions =
+            if let Rebalance::Assign(assigned) = rebalance { assigned.count() } else { 0 };
         self.status().record_rebalance(partitions);
     }
 }
@@ -188,20 +191,23 @@ fn is_working(statistics: &Statistics, read: &[&Partition]) -> bool {
         && read.iter().all(is_fetched)
 }
 
-/// Reads "Topic spans changed id from A to B". librdkafka keeps its offsets when that happens.
+/// Parses the log line "Topic spans changed id from A to B" into the topic, its old id and its new
+/// id. librdkafka keeps its offsets when that happens.
 fn changed_topic_id(message: &str) -> Option<(&str, &str, &str)> {
     let (start, ids) = message.split_once(" changed id from ")?;
     let (old, new) = ids.split_once(" to ")?;
     Some((start.rsplit_once("Topic ")?.1, old, new))
 }
 
-/// Reads "Decompression (codec 0x4) of message at 7 of 4000 bytes failed".
+/// Parses the offset, here 7, from the error "Decompression (codec 0x4) of message at 7 of 4000
+/// bytes failed".
 fn undecodable_offset(detail: &str) -> Option<u64> {
     let (_, place) = detail.strip_prefix("Decompression ")?.split_once(" of message at ")?;
     place.split(' ').next()?.parse().ok()
 }
 
-/// The messages after the committed offset, or after the fetched ones before the first commit.
+/// The number of a partition's messages after the committed offset, or, before the first commit,
+/// after the fetched messages.
 fn lag(partition: &Partition) -> u64 {
     let is_uncommitted = partition.committed_offset < 0 && partition.next_offset >= 0;
     let unfetched = partition.ls_offset - partition.next_offset;

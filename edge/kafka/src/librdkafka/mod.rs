@@ -21,5 +21,5 @@ pub fn check(properties: &Properties) -> Result<(), KafkaError> {
 }
 
 fn config(properties: &Properties) -> ClientConfig {
-    ClientConfig::from_iter(properties.clone())
+    properties.clone().into_iter().collect()
 }

@@ -32,7 +32,8 @@ struct KafkaExporter {
 /// A producer that is dropped on a thread of its own, since that may wait for a broker.
 struct Producer(Option<FutureProducer<ErrorReporter>>);
 
-/// A producer does not give access to its context.
+/// The producer's context, which records background errors. They are shared with the exporter,
+/// since a producer does not give access to its context.
 struct ErrorReporter(Arc<LastError>);
 
 /// Creates the exporter of a destination. It connects in the background.
@@ -47,12 +48,13 @@ pub fn exporter(options: ExporterOptions) -> Result<Arc<dyn Exporter>, KafkaErro
 #[async_trait]
 impl Exporter for KafkaExporter {
     async fn export(&self, Export { signal, tenant, body, .. }: &Export) -> Outcome {
-        let headers = self.headers.iter().fold(OwnedHeaders::new(), |headers, (key, value)| {
-            headers.insert(Header {
+        let mut headers = OwnedHeaders::new();
+        for (key, value) in &self.headers {
+            headers = headers.insert(Header {
                 key,
                 value: Some(&value.replace(Tenant::PLACEHOLDER, tenant.as_str())),
-            })
-        });
+            });
+        }
         let record =
             FutureRecord::<(), _>::to(&self.topics[signal]).payload(&body[..]).headers(headers);
         let producer = self.producer.lock().clone();
@@ -85,8 +87,9 @@ impl Exporter for KafkaExporter {
 }
 
 impl KafkaExporter {
-    /// A client may have lost its brokers for good (decision 0129). The sender's backoff, and the 30
-    /// seconds that a message takes to time out, limit how often this happens.
+    /// Replaces a failed producer, unless another request has done so. A client may have lost its
+    /// brokers for good (decision 0129). The sender's backoff, and the 30 seconds that a message
+    /// takes to time out, limit how often this happens.
     fn replace(&self, failed: &Arc<Producer>) {
         let mut producer = self.producer.lock();
         if Arc::ptr_eq(&producer, failed) {
