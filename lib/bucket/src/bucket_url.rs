@@ -37,12 +37,15 @@ impl FromStr for BucketUrl {
                 let is_valid = if name == "endpoint" { is_endpoint } else { is_name };
                 parameters.contains(&&*name) && is_valid(&value)
             });
-        is_valid.then_some(BucketUrl(url)).ok_or(Self::ACCEPTED)
+        if !is_valid {
+            return Err(Self::ACCEPTED);
+        }
+        Ok(BucketUrl(url))
     }
 }
 
-/// `object_store` panics at its first request if an endpoint, or a name that becomes part of one,
-/// is malformed.
+/// Whether `text` is a well-formed HTTP or HTTPS URL. `object_store` panics at its first request if
+/// an endpoint, or a name that becomes part of one, is malformed.
 pub(crate) fn is_endpoint(text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]".contains(c);
     (text.starts_with("https://") || text.starts_with("http://"))

@@ -30,18 +30,18 @@ const ENDPOINT_VARIABLES: [&str; 4] =
 /// Gives a builder the variables that it knows, and the settings that all clouds share.
 macro_rules! configured {
     ($builder:ty, $bucket:expr, $variables:expr) => {{
-        let known = $variables
-            .iter()
-            .filter_map(|(name, value)| Some((FromStr::from_str(name).ok()?, value)));
+        let mut builder = <$builder>::from_env();
+        for (name, value) in &$variables {
+            if let Ok(key) = FromStr::from_str(name) {
+                builder = builder.with_config(key, value);
+            }
+        }
         let retry = RetryConfig {
             max_retries: MAX_RETRIES,
             retry_timeout: RETRY_TIMEOUT,
             ..Default::default()
         };
-        known
-            .fold(<$builder>::from_env(), |builder, (key, value)| builder.with_config(key, value))
-            .with_url($bucket)
-            .with_retry(retry)
+        builder.with_url($bucket).with_retry(retry)
     }};
 }
 

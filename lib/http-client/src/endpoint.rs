@@ -24,8 +24,8 @@ use crate::tls::builder;
 
 /// How often the files with secrets and certificates are read again.
 const READ_EVERY: Duration = Duration::from_secs(1);
-/// Beyond its timeout, a request gets the time that its body needs on a slow link which other
-/// requests share.
+/// The slowest upload that is tolerated, as on a slow link that other requests share. A request's
+/// timeout is extended by the time that its body needs at this rate.
 const SLOWEST_BYTES_PER_SECOND: usize = 16 << 10;
 /// The headers whose last word is a secret, also if no placeholder stands for it.
 const SECRET_HEADERS: [&str; 2] = ["authorization", "x-amz-security-token"];
@@ -57,7 +57,7 @@ pub struct Request<'a> {
     pub max_response_bytes: usize,
 }
 
-/// The settings with the secrets and certificates that they named at one time.
+/// An endpoint's settings with their secrets and certificates filled in, as read at the time `at`.
 struct Loaded {
     at: Instant,
     headers: Vec<(HeaderName, String)>,
@@ -69,7 +69,7 @@ struct Loaded {
 }
 
 impl Endpoint {
-    /// Fails if a secret or a certificate cannot be read.
+    /// Creates an endpoint for `url`. Fails if a secret or a certificate cannot be read.
     pub fn new(url: &str, settings: EndpointSettings) -> Result<Self, SettingsError> {
         Endpoint::with_client(url, settings, |builder| builder)
     }
@@ -135,7 +135,7 @@ impl Endpoint {
             .request(request.method.clone(), format!("{base}{}", request.path))
             .query(request.query)
             .timeout(self.settings.timeout + upload_time)
-            .body(body_of(request.body.clone(), request.may_send.take()));
+            .body(request_body(request.body.clone(), request.may_send.take()));
         for (name, value) in request.headers {
             builder = builder.header(*name, *value);
         }
@@ -215,7 +215,7 @@ impl Default for Request<'_> {
     }
 }
 
-fn body_of(mut parts: Vec<Bytes>, may_send: Option<BoxFuture<'static, bool>>) -> Body {
+fn request_body(mut parts: Vec<Bytes>, may_send: Option<BoxFuture<'static, bool>>) -> Body {
     let Some(may_send) = may_send else {
         if parts.len() <= 1 {
             return parts.pop().unwrap_or_default().into();
@@ -223,7 +223,8 @@ fn body_of(mut parts: Vec<Bytes>, may_send: Option<BoxFuture<'static, bool>>) ->
         return Body::wrap_stream(stream::iter(parts.into_iter().map(Ok::<Bytes, Infallible>)));
     };
     let frames = stream::iter(parts.into_iter().map(Ok::<Bytes, &'static str>));
-    let permitted = async move { may_send.await.then_some(frames).ok_or("it was withdrawn") };
+    let permitted =
+        async move { if may_send.await { Ok(frames) } else { Err("it was withdrawn") } };
     Body::wrap_stream(permitted.try_flatten_stream())
 }
 

@@ -42,7 +42,8 @@ pub enum SettingsError {
     Client(String),
 }
 
-/// The innermost cause says what is wrong, and the others only where.
+/// Describes a failed request, with advice for common errors. It quotes only the innermost cause,
+/// which says what is wrong, while the others only say where.
 pub(crate) fn describe(error: reqwest::Error) -> String {
     if error.is_timeout() {
         return "it does not answer".into();

@@ -60,10 +60,11 @@ impl Response {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// The outcome by the rules that all protocols share.
+    /// Classifies this response by the rules that all protocols share.
     ///
-    /// A request waits if the response shows a wrong address or credential, although OTLP and
-    /// remote write forbid that: it would drop all data, and an operator can correct it.
+    /// The request is retried if the response shows a wrong address or credential, although OTLP
+    /// and remote write forbid that: giving up would drop all data, and an operator can correct the
+    /// setting.
     pub fn outcome(&self) -> Outcome {
         let is_web_page = self.header("content-type").starts_with("text/html");
         let cause = match self.status.as_u16() {
@@ -84,7 +85,8 @@ impl Response {
         self.unavailable(cause, &self.status.to_string(), self.retry_after())
     }
 
-    /// The outcome of a request that has to wait. `what` continues the sentence "it answers …".
+    /// The outcome of a request that has to be retried. `what` continues the sentence "it answers
+    /// …".
     pub fn unavailable(&self, cause: Cause, what: &str, retry_after: Option<Duration>) -> Outcome {
         let advice = match cause {
             Cause::Busy | Cause::Connection => "",
@@ -109,14 +111,18 @@ impl Response {
 
     /// Makes a text of the server fit for the log: one short line without the request's secrets.
     pub fn quote(&self, text: &str) -> String {
-        let secrets = self.secrets.iter().filter(|secret| secret.len() >= MIN_SECRET_BYTES);
-        let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "<secret>"));
+        let mut text = text.to_owned();
+        for secret in &self.secrets {
+            if secret.len() >= MIN_SECRET_BYTES {
+                text = text.replace(secret, "<secret>");
+            }
+        }
         let kept = text.trim().chars().take(MAX_TEXT_CHARS);
         kept.map(|c| if c.is_control() { ' ' } else { c }).collect()
     }
 
-    /// `Retry-After` has seconds or a date. A date is compared with the server's own clock, if the
-    /// response has that.
+    /// The delay that the header `Retry-After` asks for, as seconds or as a date. A date is
+    /// compared with the server's own clock, if the response has a `Date`.
     fn retry_after(&self) -> Option<Duration> {
         if let Ok(seconds) = self.header("retry-after").parse() {
             return Some(Duration::from_secs(seconds));

@@ -20,13 +20,14 @@ const INVALID_TOKEN: &str = "the token for the server of credentials is no valid
 
 pub(crate) struct Signer {
     settings: SigV4,
-    /// It keeps temporary credentials, and renews them five minutes before they expire.
+    /// The source of AWS credentials. It caches temporary ones, and renews them five minutes before
+    /// they expire.
     credentials: AwsCredentialProvider,
 }
 
 impl Signer {
-    /// The credentials come from the first of these that the environment has: access keys, a web
-    /// identity token, the role of the container, and the role of the instance.
+    /// Creates a signer. Its credentials come from the first of these that the environment has:
+    /// access keys, a web identity token, the role of the container, and the role of the instance.
     pub(crate) fn new(settings: &SigV4) -> Result<Self, SettingsError> {
         // object_store uses the provider of the process. The call fails only if there is one
         // already.
@@ -75,8 +76,8 @@ impl Signer {
     }
 }
 
-/// object_store's error for a token that does not fit into a header names no file, and its type is
-/// private.
+/// Explains why no credentials could be fetched. It replaces object_store's error for a token that
+/// does not fit into a header, which names no file and whose type is private.
 fn why_no_credentials(error: object_store::Error) -> String {
     let text = without_s3(error);
     if text.ends_with("Invalid Header Value") { INVALID_TOKEN.into() } else { text }
@@ -104,8 +105,8 @@ mod tests {
         let signer = Signer { settings: SigV4::default(), credentials };
         let mut request = reqwest::Request::new(Method::POST, "http://aps/".parse().unwrap());
         signer.sign(&mut request, &["a".into(), "bc".into()]).await.unwrap();
-        let of_abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
-        assert_eq!(request.headers()["x-amz-content-sha256"], of_abc);
+        let sha256_of_abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        assert_eq!(request.headers()["x-amz-content-sha256"], sha256_of_abc);
     }
 
     #[tokio::test]

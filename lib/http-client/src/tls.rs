@@ -12,8 +12,8 @@ use crate::error::SettingsError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reads the files of `tls`. The client follows no redirect, which would take secrets to another
-/// server.
+/// Returns the builder of a client for `url`, with the certificates and the key in the files of
+/// `tls`. The client follows no redirect, which would take secrets to another server.
 pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, SettingsError> {
     let ClientTls { ca_file, cert_file, key_file } = tls;
     let certificates = |file: &str| {

@@ -30,9 +30,9 @@ pub struct Guard {
     pub keys: KeyPolicy,
     pub hosts: AllowedHosts,
     pub clock: Arc<dyn Clock>,
-    /// The requests that were rejected.
+    /// Counts the requests that were rejected.
     pub denied: Arc<Counter>,
-    /// Only cores with single sign-on have this.
+    /// Authenticates users by their session or token. Only cores with single sign-on have one.
     pub users: Option<Arc<dyn Authenticator>>,
 }
 
@@ -48,10 +48,9 @@ impl Guard {
     /// [`Caller`] and the permission among the extensions of the request.
     pub fn protect(&self, routes: Routes) -> Router {
         let mut declared = HashMap::<_, Vec<_>>::new();
-        routes
-            .table()
-            .iter()
-            .for_each(|route| declared.entry(route.path).or_default().push(*route));
+        for route in routes.table() {
+            declared.entry(route.path).or_default().push(*route);
+        }
         let requirement = move |request: &Request, path: &MatchedPath| {
             let Some(routes) = declared.get(path.as_str()) else {
                 return Some(Permission::Operate);
@@ -67,16 +66,17 @@ impl Guard {
     }
 
     /// Checks each gRPC request for the permission of its method, which a `.proto` file declares.
-    /// `permission_of` gets a request's path.
+    /// `required_permission` gets a request's path.
     pub fn protect_grpc(
         &self,
         router: Router,
-        permission_of: fn(&str) -> Option<Permission>,
+        required_permission: fn(&str) -> Option<Permission>,
     ) -> Router {
-        self.layer(router, Arc::new(move |request, _| permission_of(request.uri().path())))
+        self.layer(router, Arc::new(move |request, _| required_permission(request.uri().path())))
     }
 
-    /// An error has the name of the caller, if that is known.
+    /// Authorizes a request by its client certificate, API key or session. An error comes with the
+    /// caller's name, which is empty if it is unknown.
     async fn authorize(
         &self,
         headers: &HeaderMap,
@@ -85,7 +85,7 @@ impl Guard {
     ) -> Result<Caller, (Denied, String)> {
         self.hosts.check(self.keys, headers, false).map_err(|denied| (denied, String::new()))?;
         let now_ms = self.clock.now_ms();
-        let certificate = sender.map_or(Ok(None), |of| of.certificate_for(headers, now_ms));
+        let certificate = sender.map_or(Ok(None), |sender| sender.certificate_for(headers, now_ms));
         let certificate = certificate.map_err(|denied| (denied, String::new()))?;
         let decide = |principal: Option<&Principal>| {
             let with =
@@ -124,7 +124,7 @@ async fn check(
         return next.run(request).await;
     };
     let connection = request.extensions().get::<Arc<ConnectionActivity>>();
-    let sender = connection.filter(|_| wanted == Permission::Data(Scope::Write));
+    let sender = if wanted == Permission::Data(Scope::Write) { connection } else { None };
     let headers = request.headers();
     match guard.authorize(headers, sender, wanted).await {
         Ok(caller) => {
@@ -156,7 +156,7 @@ fn grpc_refusal(denied: &Denied) -> Status {
     }
 }
 
-/// An error in the form of Prometheus's API.
+/// The response to a denied request, in the error format of the Prometheus API.
 fn refusal(denied: &Denied) -> Response {
     let (error_type, advice) = match denied.status() {
         // After a challenge for Basic authentication, a browser would send the key along with the

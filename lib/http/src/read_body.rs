@@ -12,12 +12,12 @@ pub enum BodyError {
     Broken(#[from] axum::Error),
 }
 
-/// A body that is too large is read up to the limit nevertheless: most clients read no response
-/// while they send.
+/// Reads the body of a request, and fails if it exceeds `limit`. A body that is too large is still
+/// read up to the limit, since most clients read no response while they send.
 pub async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyError> {
     let stated = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     let mut chunks = body.into_data_stream();
-    let mut all = Vec::new();
+    let mut content = Vec::new();
     let mut bytes = 0;
     while let Some(chunk) = chunks.try_next().await? {
         bytes += chunk.len();
@@ -25,11 +25,11 @@ pub async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyError> {
             limit.check(bytes.max(stated))?;
         }
         // A body that arrives in one piece is not copied.
-        if bytes == stated && all.is_empty() {
+        if bytes == stated && content.is_empty() {
             return Ok(chunk);
         }
-        all.reserve(stated.min(limit.allowed).saturating_sub(all.len()));
-        all.extend_from_slice(&chunk);
+        content.reserve(stated.min(limit.allowed).saturating_sub(content.len()));
+        content.extend_from_slice(&chunk);
     }
-    Ok(all.into())
+    Ok(content.into())
 }

@@ -38,7 +38,7 @@ pub struct Route {
     /// The permission that the request's API key must have. `None` means that the route needs no
     /// API key.
     pub permission: Option<Permission>,
-    /// One sentence for the reference.
+    /// One sentence that describes the route in `docs/reference/routes.md`.
     pub summary: &'static str,
 }
 

@@ -31,10 +31,10 @@ use tributary_runtime::Shutdown;
 use crate::escape_request::EscapeRequest;
 use crate::write_timeout::WriteTimeout;
 
-/// HTTP/2 has no timeout for headers, so this keeps idle strangers from holding all connections.
-/// `tributary ctl` connects for each call.
+/// The time after which an HTTP/2 connection is closed. HTTP/2 has no timeout for headers, so this
+/// keeps idle strangers from holding all connections. `tributary ctl` connects for each call.
 const MAX_HTTP2_AGE: Duration = Duration::from_secs(300);
-/// The requests that run at the same time on one HTTP/2 connection.
+/// The maximum number of concurrent requests on one HTTP/2 connection.
 const MAX_HTTP2_STREAMS: u32 = 16;
 /// A request that follows a response this soon lets other connections run first. Otherwise a client
 /// could send hundreds at once, and keep a thread until all are served.

@@ -88,7 +88,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
         self.stream.is_write_vectored()
     }
 
-    /// Called once all data is written, so the timer stops.
+    /// Flushes the stream and stops the timer, since the server flushes once all data is written.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.timer = None;
         Pin::new(&mut self.stream).poll_flush(cx)

@@ -16,7 +16,7 @@ const LOW_LIMIT_BYTES: usize = 384 << 20;
 /// quarter of the CPU time.
 const PURGE_DELAY_MS_PER_GIB: usize = 500;
 const MAX_PURGE_DELAY_MS: usize = 5000;
-/// The delay with a low memory limit.
+/// How long freed memory is kept before it is returned to the kernel, with a low memory limit.
 const LOW_PURGE_DELAY_MS: c_long = 10;
 
 /// Number of heaps of the C library's allocator with a low memory limit.
@@ -98,14 +98,14 @@ mod tests {
             block.write([value; 32]);
             block
         };
-        let mut freed = Vec::from_iter((0..100).map(|_| allocate(1)));
+        let mut freed: Vec<_> = (0..100).map(|_| allocate(1)).collect();
         let kept = freed.pop().expect("has blocks");
         for block in &freed {
             // SAFETY: each is freed once.
             unsafe { MiMalloc.dealloc(block.cast(), Layout::new::<Block>()) };
         }
         release_thread_pages();
-        let other = move || BTreeSet::from_iter((0..1000).map(|_| allocate(2).addr()));
+        let other = move || (0..1000).map(|_| allocate(2).addr()).collect::<BTreeSet<_>>();
         let reused = std::thread::spawn(other).join().expect("no panic");
         assert!(freed.iter().all(|block| reused.contains(&block.addr())));
         // SAFETY: neither has been freed.

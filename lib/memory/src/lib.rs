@@ -97,7 +97,8 @@ impl ThreadCount {
 }
 
 impl Drop for ThreadCount {
-    /// Threads for blocking work end all the time, so what they leave out would add up.
+    /// Adds the thread's pending bytes to the total. Threads for blocking work end all the time, so
+    /// the error would otherwise grow.
     fn drop(&mut self) {
         self.report();
         allocators::return_expired_pages();
@@ -133,7 +134,7 @@ struct OtherMemory {
     bytes: AtomicU64,
     /// When freed memory was last collected, in milliseconds since `start`.
     collected_ms: AtomicU64,
-    /// Whether that collection returned much.
+    /// True if the last collection of freed memory returned more than a tenth of this memory.
     has_helped: AtomicBool,
 }
 
@@ -157,7 +158,7 @@ const COLLECTION_INTERVAL_MS: u64 = 1000;
 const LONG_COLLECTION_INTERVAL_MS: u64 = 60_000;
 
 const READING_INTERVAL_MS: u64 = 10;
-/// The interval while less than half of the soft limit is resident.
+/// The interval between readings of the resident memory while it is below half of the soft limit.
 const LONG_READING_INTERVAL_MS: u64 = 100;
 
 impl OtherMemory {
@@ -280,7 +281,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
 mod tests {
     use super::*;
 
-    /// The count belongs to the process.
+    /// Lets only one test run at a time, since the counts belong to the whole process.
     pub(crate) static ONE_TEST: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
     #[test]

@@ -29,10 +29,10 @@ use crate::{ALLOCATED_BY_QUERIES, THREAD_COUNT, queries_bytes};
 pub enum QueryBudget {
     /// A part of `all_bytes`, which all queries share. For a large part it needs the memory lock.
     Shared { tenant: Tenant, all_bytes: usize },
-    /// What is free of `all_bytes`. It is for the reads of other cores, which cannot wait for the
-    /// memory lock.
+    /// As much of `all_bytes` as other queries leave free. It is for the reads of other cores,
+    /// which cannot wait for the memory lock.
     Free { all_bytes: usize },
-    /// `bytes`, however much other queries use. It is for rules.
+    /// Up to `bytes`, however much other queries use. It is for rules.
     Own { bytes: usize },
 }
 
@@ -70,13 +70,17 @@ pub fn check_query(more_bytes: usize) -> Result<(), QueryMemoryError> {
     POLLED.with_borrow(|query| query.as_ref().map_or(Ok(()), |query| query.check(more_bytes)))
 }
 
-/// Has the CPU time of the query that this thread is polling added to a meter, once it has ended.
-/// Only the first call for a query has an effect.
+/// Sets the meter that is charged with the CPU time of the query that this thread is polling, once
+/// that query has ended. Only the first call for a query has an effect.
 pub fn charge_query(meter: impl FnOnce() -> Arc<CpuMeter>) {
-    POLLED.with_borrow(|query| query.as_ref().map(|query| _ = query.payer.get_or_init(meter)));
+    POLLED.with_borrow(|query| {
+        if let Some(query) = query {
+            query.payer.get_or_init(meter);
+        }
+    });
 }
 
-/// A query with up to this much memory runs even if memory is short.
+/// The size up to which a query counts as small, and so runs even if memory is short.
 fn small_query_bytes(all_bytes: usize) -> usize {
     (all_bytes / 128).clamp(1 << 20, 8 << 20)
 }
@@ -97,11 +101,12 @@ impl QueryMemory {
         usize::try_from(self.bytes.load(Relaxed)).unwrap_or(0)
     }
 
-    /// The thread has to be polling this query.
+    /// Checks that this query may keep its memory and allocate `more_bytes`. The calling thread has
+    /// to be polling this query.
     fn check(self: &Arc<Self>, more_bytes: usize) -> Result<(), QueryMemoryError> {
-        let of_this_poll = THREAD_COUNT.with(|count| count.query_bytes.take());
-        if of_this_poll != 0 {
-            self.bytes.fetch_add(of_this_poll, Relaxed);
+        let polled_bytes = THREAD_COUNT.with(|count| count.query_bytes.take());
+        if polled_bytes != 0 {
+            self.bytes.fetch_add(polled_bytes, Relaxed);
         }
         let own = self.bytes().saturating_add(more_bytes);
         let (QueryBudget::Shared { all_bytes: limit_bytes, .. }
@@ -113,33 +118,39 @@ impl QueryMemory {
         if own <= small_query_bytes(limit_bytes) {
             return Ok(());
         }
-        let all = queries_bytes().saturating_add(more_bytes);
+        let total_bytes = queries_bytes().saturating_add(more_bytes);
         let fits = match &self.budget {
             QueryBudget::Shared { tenant, .. } if self.lock.get().is_none() => {
-                self.share_or_lock(tenant, all, limit_bytes)
+                self.share_or_lock(tenant, total_bytes, limit_bytes)
             }
-            QueryBudget::Shared { .. } | QueryBudget::Free { .. } => all <= limit_bytes,
+            QueryBudget::Shared { .. } | QueryBudget::Free { .. } => total_bytes <= limit_bytes,
             QueryBudget::Own { .. } => true,
         };
         if fits { Ok(()) } else { Err(QueryMemoryError::Short) }
     }
 
-    /// Whether a query without the lock may go on, if all queries then have `all` bytes.
-    fn share_or_lock(self: &Arc<Self>, tenant: &Tenant, all: usize, limit_bytes: usize) -> bool {
+    /// Whether a query without the memory lock may go on, if all queries together then use
+    /// `total_bytes`. It tries to take the lock if the shared quarter does not suffice.
+    fn share_or_lock(
+        self: &Arc<Self>,
+        tenant: &Tenant,
+        total_bytes: usize,
+        limit_bytes: usize,
+    ) -> bool {
         let shared = limit_bytes / 4;
-        if all <= shared {
+        if total_bytes <= shared {
             return true;
         }
         let holder = LOCK_HOLDER.lock().upgrade();
-        let of_holder = holder.map_or(0, |holder| holder.bytes());
-        if all.saturating_sub(of_holder) <= shared && all <= limit_bytes {
+        let holder_bytes = holder.map_or(0, |holder| holder.bytes());
+        if total_bytes.saturating_sub(holder_bytes) <= shared && total_bytes <= limit_bytes {
             return true;
         }
         match MEMORY_LOCK.try_acquire_for(tenant, Share::All, 1) {
             Some(lock) => self.hold_lock(lock),
             None => self.was_refused.store(true, Relaxed),
         }
-        self.lock.get().is_some() && all <= limit_bytes
+        self.lock.get().is_some() && total_bytes <= limit_bytes
     }
 
     fn hold_lock(self: &Arc<Self>, lock: Permit<Tenant>) {
@@ -149,7 +160,8 @@ impl QueryMemory {
 }
 
 impl Drop for QueryMemory {
-    /// The lock is released after this, so the next query finds the memory free.
+    /// Removes the query's bytes from the total, and charges its CPU time. The memory lock is
+    /// released after this, so the next query finds the memory free.
     fn drop(&mut self) {
         ALLOCATED_BY_QUERIES.fetch_sub(self.bytes.load(Relaxed), Relaxed);
         if let Some(payer) = self.payer.get() {
@@ -165,13 +177,13 @@ thread_local! {
 
 /// A part of a query, whose memory is counted in [`queries_bytes`].
 pub struct CountedQuery<T> {
-    /// Present until it is dropped.
+    /// The wrapped future or value. It is `None` for the handle from `start`, and during `drop`.
     part: Option<Pin<Box<T>>>,
     memory: Arc<QueryMemory>,
 }
 
 impl CountedQuery<()> {
-    /// A new query. [`CountedQuery::with`] makes its parts.
+    /// Starts counting a new query. [`CountedQuery::with`] makes its parts.
     pub fn start(budget: QueryBudget) -> Self {
         CountedQuery { part: None, memory: QueryMemory::new(budget) }
     }
@@ -196,7 +208,8 @@ impl CountedQuery<()> {
         self.memory.lock.get().is_some_and(Permit::is_awaited_by_other_tenant)
     }
 
-    /// The query keeps the lock until all its parts are dropped.
+    /// Waits for the memory lock, if the query has a shared budget. The query then keeps the lock
+    /// until all its parts are dropped.
     pub async fn wait_for_lock(&self) {
         if let QueryBudget::Shared { tenant, .. } = &self.memory.budget
             && !self.has_lock()
@@ -207,15 +220,15 @@ impl CountedQuery<()> {
 }
 
 impl<T> CountedQuery<T> {
-    /// If a query is being polled, this is a part of it. Otherwise it is a new one, without a
-    /// limit.
+    /// Wraps `part` as a part of the query that this thread is polling. If there is none, it starts
+    /// a new query without a memory limit.
     pub fn new(part: T) -> Self {
         let unlimited = || QueryMemory::new(QueryBudget::Own { bytes: usize::MAX });
         let memory = POLLED.with_borrow(Clone::clone).unwrap_or_else(unlimited);
         CountedQuery { part: Some(Box::pin(part)), memory }
     }
 
-    /// Another part of the same query.
+    /// Wraps `part` as another part of this query.
     pub fn with<B>(&self, part: B) -> CountedQuery<B> {
         CountedQuery { part: Some(Box::pin(part)), memory: self.memory.clone() }
     }

@@ -50,9 +50,9 @@ fn a_query_with_its_own_budget_depends_on_no_other_and_is_refused_before_it_allo
     let for_other_core = CountedQuery::start(QueryBudget::Free { all_bytes: ALL_BYTES });
     assert_eq!(grow(&for_other_core, 5 * MIB), SHORT);
     let limit_bytes = 10 << 20;
-    let of_rule = CountedQuery::start(QueryBudget::Own { bytes: limit_bytes });
-    assert_eq!(grow(&of_rule, 9 * MIB), Ok(()));
-    let refused = of_rule.count(|| check_query(2 << 20));
+    let rule_query = CountedQuery::start(QueryBudget::Own { bytes: limit_bytes });
+    assert_eq!(grow(&rule_query, 9 * MIB), Ok(()));
+    let refused = rule_query.count(|| check_query(2 << 20));
     assert_eq!(refused, Err(QueryMemoryError::TooLarge { limit_bytes }));
     assert_eq!(check_query(usize::MAX), Ok(()), "this is no query");
 }

@@ -20,7 +20,8 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub fn cgroup_limit_bytes() -> Option<u64> {
     let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = groups.lines().flat_map(|line| {
-        let (root, file, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
+        let fields: Vec<_> = line.splitn(3, ':').collect();
+        let (root, file, group) = match fields[..] {
             [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
             [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
             _ => return Vec::new(),
@@ -92,7 +93,7 @@ pub fn notify_ready() -> io::Result<()> {
     sd_notify::notify(&[NotifyState::Ready])
 }
 
-/// A size in `/proc/self/status`.
+/// Reads the size after `key` in the text of `/proc/self/status`, in bytes.
 fn bytes(status: &str, key: &str) -> Option<u64> {
     field(status, key).map(|kib| kib * 1024)
 }

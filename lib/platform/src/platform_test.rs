@@ -43,7 +43,7 @@ macro_rules! tests_of {
 
             #[test]
             fn open_files_are_counted() {
-                let files = Vec::from_iter((0..50).map(|_| tempfile::tempfile().unwrap()));
+                let files: Vec<_> = (0..50).map(|_| tempfile::tempfile().unwrap()).collect();
                 assert!(system::open_files().unwrap() > files.len() as u64);
             }
 

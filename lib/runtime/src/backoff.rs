@@ -22,7 +22,7 @@ impl Backoff {
 
     /// The backoff for all servers outside the cluster, from 0.5 s to 10 s. Jitter shortens each
     /// delay by up to a half, so that the nodes do not return to a recovering server together. In
-    /// the simulator, the jitter follows from the run's seed.
+    /// the simulator, the jitter follows from the seed.
     pub const fn outgoing() -> Self {
         let exact = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
         Backoff { has_jitter: true, ..exact }
@@ -66,7 +66,7 @@ mod tests {
         for (asked_s, waited_ms) in [(0, 0), (60, 60_000), (u64::MAX, 300_000)] {
             let asked = Some(Duration::from_secs(asked_s));
             let delay_ms = |_| Backoff::outgoing().next_delay_after(asked).as_millis();
-            let delays_ms = BTreeSet::from_iter((0..100).map(delay_ms));
+            let delays_ms: BTreeSet<_> = (0..100).map(delay_ms).collect();
             assert!(delays_ms.len() > 10, "{delays_ms:?}");
             assert!(delays_ms.iter().all(|ms| (waited_ms + 250..=waited_ms + 500).contains(ms)));
         }

@@ -30,7 +30,8 @@ impl ClusterClock {
         self.own.now_ms()
     }
 
-    /// Takes note of the time on which the cores agree now. With `None`, the machine's clock counts.
+    /// Records the time on which the cores agree now. With `None`, this clock shows the machine's
+    /// time.
     pub fn set(&self, agreed_ms: Option<i64>) {
         let in_ns = |time_ms: i64| time_ms.max(0).unsigned_abs().saturating_mul(1_000_000);
         *self.agreed.lock() = agreed_ms.map(|time_ms| (in_ns(time_ms), Instant::now()));

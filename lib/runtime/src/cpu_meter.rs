@@ -35,7 +35,8 @@ impl CpuMeter {
     }
 }
 
-/// In the simulator, computing takes no time.
+/// The CPU time that this thread has used. It is zero in the simulator, where computing takes no
+/// time.
 fn thread_cpu_time() -> Duration {
     if cfg!(madsim) { Duration::ZERO } else { tributary_platform::thread_cpu_time() }
 }

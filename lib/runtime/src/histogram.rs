@@ -26,7 +26,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// `bounds` must be ascending.
+    /// Creates an empty histogram with these upper bounds, which must be ascending.
     pub fn new(bounds: &'static [f64]) -> Self {
         let buckets = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
         Histogram { bounds, buckets, sum: AtomicU64::new(0f64.to_bits()) }

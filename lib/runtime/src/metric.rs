@@ -135,7 +135,9 @@ mod tests {
     #[test]
     fn histogram_has_bucket_sum_and_count_samples() {
         let histogram = Histogram::new(&[0.5, 1.0]);
-        [0.25, 0.75, 8.0].iter().for_each(|value| histogram.observe(*value));
+        for value in [0.25, 0.75, 8.0] {
+            histogram.observe(value);
+        }
         let spec = MetricSpec::new(MetricKind::Histogram, "wait_seconds", "Waiting.");
         let samples = spec.read(&[], &histogram).samples();
         let found: Vec<_> =

@@ -158,7 +158,8 @@ impl MetricSpec {
         self.doc.split_once(COLLECTOR_PREFIX).map(|(_, after)| after)
     }
 
-    /// This counter or gauge, with the values of its labels and a computed value.
+    /// Creates a value of this counter or gauge from the values of its labels and a computed
+    /// number.
     pub fn of(&self, labels: &[&str], value: f64) -> Metric {
         if self.kind == MetricKind::Counter {
             self.metric(labels, MetricValue::Counter(value))
@@ -167,7 +168,7 @@ impl MetricSpec {
         }
     }
 
-    /// This metric, with the values of its labels and the current value of an instrument.
+    /// Reads the current value of `instrument` as this metric, with these values of its labels.
     pub fn read(&self, labels: &[&str], instrument: &dyn Instrument) -> Metric {
         self.metric(labels, instrument.value())
     }
@@ -190,7 +191,7 @@ impl MetricSpec {
         values: &mut dyn Iterator<Item = MetricValue>,
     ) -> Vec<Metric> {
         let mut metrics = values.map(|value| self.metric(labels, value));
-        let Some(breakdown) = self.breakdown else { return Vec::from_iter(metrics.next()) };
+        let Some(breakdown) = self.breakdown else { return metrics.next().into_iter().collect() };
         let parts = (breakdown.values)().into_iter().zip(metrics).map(|(part, mut metric)| {
             metric.labels.push((breakdown.label, part.to_owned()));
             metric
@@ -243,8 +244,9 @@ mod tests {
         metrics.too_old.add(2);
         metrics.bytes.set(3);
         let found = metrics.read(&["outbox"]);
-        let found =
-            found.iter().map(|one| format!("{} {:?} {:?}", one.name, one.labels, one.value));
+        let found = found
+            .iter()
+            .map(|metric| format!("{} {:?} {:?}", metric.name, metric.labels, metric.value));
         let expected = [
             r#"dropped_total [("queue", "outbox"), ("reason", "size")] Counter(1.0)"#,
             r#"dropped_total [("queue", "outbox"), ("reason", "age")] Counter(2.0)"#,

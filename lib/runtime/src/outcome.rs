@@ -25,17 +25,17 @@ pub enum Cause {
     Connection,
     Busy,
     Credential,
-    /// Something responds that does not take this data by this protocol.
+    /// The address is wrong: the server there does not accept this data by this protocol.
     Address,
 }
 
 impl Outcome {
-    /// The server has all of the request.
+    /// The outcome of a request that the server has accepted in full.
     pub fn accepted() -> Self {
         Outcome::Accepted { rejected: 0, reason: String::new() }
     }
 
-    /// The request has failed without a response from the server.
+    /// The outcome of a request that has failed without a response from the server.
     pub fn unavailable(cause: Cause, reason: impl Into<String>) -> Self {
         let reason = reason.into();
         Outcome::Unavailable { cause, reason, detail: String::new(), retry_after: None }

@@ -6,7 +6,7 @@ use super::*;
 fn a_fair_share_leaves_slots_for_each_further_tenant() {
     let slots = Budget::<&str>::new(16);
     let take_all = |tenant| {
-        Vec::from_iter(std::iter::from_fn(|| slots.try_acquire_for(&tenant, Share::Fair, 1)))
+        std::iter::from_fn(|| slots.try_acquire_for(&tenant, Share::Fair, 1)).collect::<Vec<_>>()
     };
     let held = ["a", "b", "c", "d", "e", "f"].map(take_all);
     assert_eq!(held.each_ref().map(Vec::len), [8, 4, 2, 1, 1, 0]);
@@ -103,7 +103,7 @@ async fn metrics_of_budgets_with_one_name_add_up() {
     let named = [("queue", shared), second.named("queue")];
     let values = || {
         let metrics = BudgetMetrics::collect(named.clone());
-        Vec::from_iter(metrics.iter().map(|metric| metric.samples()[0].value))
+        metrics.iter().map(|metric| metric.samples()[0].value).collect::<Vec<_>>()
     };
     let held = (first.acquire(7).await, second.acquire(1).await);
     assert!(first.try_acquire(4).is_none());

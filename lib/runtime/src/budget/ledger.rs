@@ -21,7 +21,8 @@ pub(super) struct Ledger<K, W> {
     metrics: Arc<BudgetMetrics>,
 }
 
-/// What an account holds, and when it was served last.
+/// A tenant's position among the waiting tenants: the amount that it holds, then the logical time
+/// at which it was last served. The lowest rank is served first.
 type Rank = (usize, u64);
 
 pub(super) struct Request<W> {
@@ -155,8 +156,8 @@ impl<K: Ord + Clone, W> Ledger<K, W> {
         });
     }
 
-    /// Every change of an account goes through this, which keeps `waiting` in order, and forgets a
-    /// tenant that holds and awaits nothing.
+    /// Applies `change` to a tenant's account. All changes go through here, so that `waiting` stays
+    /// in order, and a tenant that holds and awaits nothing is forgotten.
     fn change<T>(&mut self, tenant: &K, change: impl FnOnce(&mut Account<W>) -> T) -> T {
         let new =
             Account { held: 0, share: Share::All, served: self.clock, queue: VecDeque::new() };

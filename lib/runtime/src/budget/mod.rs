@@ -145,7 +145,7 @@ impl<K: Ord + Clone> Budget<K> {
 
     /// Gives permits to the waiting requests that can have them now.
     fn serve(&self, mut ledger: MutexGuard<'_, PermitLedger<K>>) {
-        let served = Vec::from_iter(std::iter::from_fn(|| ledger.serve_next()));
+        let served: Vec<_> = std::iter::from_fn(|| ledger.serve_next()).collect();
         // The permit of a request that has just been withdrawn is dropped, which needs the lock.
         drop(ledger);
         for (tenant, Request { amount, share, waiter }) in served {

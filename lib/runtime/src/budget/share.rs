@@ -5,9 +5,9 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
     All,
-    /// No more than is left for others: see [`fits_share`].
+    /// The tenant may hold no more than is left free for others: see [`fits_share`].
     Fair,
-    /// A fixed amount. With 0, the tenant gets nothing at all.
+    /// The tenant may hold up to this amount. With 0, it gets nothing at all.
     AtMost(usize),
 }
 

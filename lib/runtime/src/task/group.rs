@@ -32,7 +32,8 @@ const RESTARTER: &str = "the supervisor of a restarting task";
 /// | [`spawn_restarting`](Self::spawn_restarting) | it is restarted | it is restarted | it is cancelled |
 #[derive(Default)]
 pub struct TaskGroup {
-    /// It is dropped first, so that no task takes the group's end for a request to stop.
+    /// The running tasks. This field is dropped first, so that no task mistakes the dropping of
+    /// `stop` for a request to stop.
     tasks: FuturesUnordered<Task<()>>,
     stop: watch::Sender<bool>,
     first_failure: watch::Sender<Option<TaskFailure>>,
