@@ -73,7 +73,8 @@ impl Access {
         });
     }
 
-    /// If there is a `principal`, an API key in the headers does not count.
+    /// Decides whether a request has the permission `wanted`, and for which tenant. If there is a
+    /// `principal`, an API key in the headers is ignored.
     pub fn authorize(
         &self,
         policy: KeyPolicy,
@@ -124,15 +125,19 @@ impl Access {
         self.accounts.read().values().cloned().collect()
     }
 
-    /// The use of each tenant that has any, by name.
+    /// The current resource use of each tenant, by tenant name. Tenants that use nothing are
+    /// omitted.
     pub fn current_use(&self) -> BTreeMap<String, TenantUse> {
         let accounts = self.accounts.read();
-        let all =
-            accounts.iter().map(|(tenant, account)| (tenant.to_string(), account.current_use()));
-        all.filter(|(_, used)| *used != TenantUse::default()).collect()
+        accounts
+            .iter()
+            .map(|(tenant, account)| (tenant.to_string(), account.current_use()))
+            .filter(|(_, used)| *used != TenantUse::default())
+            .collect()
     }
 
-    /// Passes the samples of span names to `send`. One that is lost only slows down the learning.
+    /// Periodically passes the sampled span names to `send`, for ever. A lost report only slows
+    /// down the learning of templates.
     pub async fn report_span_names<F: Future>(&self, send: impl Fn(ShareNames) -> F) -> Infallible {
         let mut version = 0;
         let mut changed = Instant::now();
@@ -167,7 +172,7 @@ impl Access {
 }
 
 impl fmt::Debug for Access {
-    /// Leaves the API key out.
+    /// Formats the registry's version only, so that the probe's API key is not logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Access")
             .field("version", &self.tenant_registry().version)

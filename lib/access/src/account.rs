@@ -43,7 +43,7 @@ metric_specs! {
     Gauge "tributary_tenant_stored_bytes" ["tenant"] => STORED;
 }
 
-/// What a rate counts.
+/// The kind of data whose rate is measured and limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Volume {
     Spans,
@@ -61,11 +61,11 @@ pub struct Account {
     pub cpu: Arc<CpuMeter>,
     /// The rate of `cpu`, in microseconds.
     cpu_rate: Mutex<Rate>,
-    /// The memory of its groups in the edge.
+    /// The memory that the tenant's groups use in the edge.
     pub groups_bytes: Gauge,
-    /// Its memory in the shards of this core.
+    /// The memory that the tenant uses in the shards of this core.
     pub shard_memory_bytes: Gauge,
-    /// Its data in the shards of this core.
+    /// The size of the tenant's stored data in the shards of this core.
     pub stored_bytes: Gauge,
     unflushed: Mutex<RecentBytes>,
     active_series: Mutex<ActiveSeries>,
@@ -127,26 +127,31 @@ impl Account {
         self.active_series.lock().admit(id, limit)
     }
 
-    /// Takes back the new series of a request of which nothing is stored.
+    /// Removes series from the active ones. It undoes the admission of the new series of a request
+    /// of which nothing was stored.
     pub fn forget_series(&self, ids: impl IntoIterator<Item = SeriesId>) {
-        ids.into_iter().for_each(|id| self.active_series.lock().forget(id));
+        for id in ids {
+            self.active_series.lock().forget(id);
+        }
     }
 
     pub fn add(&self, volume: Volume, amount: u64) {
         self.rate(volume).add(amount);
     }
 
-    /// Counts work that has stored nothing against the tenant's limit, as this much of the volume.
+    /// Charges `amount` against the tenant's rate limit without adding it to the measured rate. It
+    /// is for work that has stored nothing.
     pub fn charge(&self, volume: Volume, amount: u64) {
         self.rate(volume).fill(amount);
     }
 
-    /// Takes note of a record in the edge's journal, whose data stays in memory until its flush.
+    /// Adds the size of a record in the edge's journal to the tenant's unflushed bytes. The
+    /// record's data stays in memory until its flush.
     pub fn add_unflushed(&self, bytes: u64) {
         self.unflushed.lock().add(bytes, Instant::now());
     }
 
-    /// An estimate of its data that waits for a flush, in bytes.
+    /// An estimate of the tenant's data that waits for a flush, in bytes.
     pub fn unflushed_bytes(&self) -> u64 {
         self.unflushed.lock().get(Instant::now())
     }
@@ -177,7 +182,7 @@ impl Account {
     pub(crate) fn collect(&self) -> Vec<Metric> {
         let tenant = self.tenant.as_str();
         let total = |volume| self.rate(volume).total as f64;
-        let mut all = vec![
+        let mut metrics = vec![
             SPANS.of(&[tenant], total(Volume::Spans)),
             SAMPLES.of(&[tenant], total(Volume::Samples)),
             REFUSED.read(&[tenant], &self.refused),
@@ -188,13 +193,14 @@ impl Account {
         ];
         let active_series = self.count_active_series();
         if active_series > 0 {
-            all.push(ACTIVE_SERIES.of(&[tenant], active_series as f64));
-            all.push(ACTIVE_SERIES_BYTES.of(&[tenant], self.active_series.lock().bytes() as f64));
+            metrics.push(ACTIVE_SERIES.of(&[tenant], active_series as f64));
+            metrics
+                .push(ACTIVE_SERIES_BYTES.of(&[tenant], self.active_series.lock().bytes() as f64));
         }
         for (reason, count) in self.rejections.lock().totals() {
-            all.push(REJECTED.of(&[tenant, reason], count as f64));
+            metrics.push(REJECTED.of(&[tenant, reason], count as f64));
         }
-        all
+        metrics
     }
 
     fn rate(&self, volume: Volume) -> MutexGuard<'_, Rate> {

@@ -47,7 +47,8 @@ impl ActiveSeries {
         Ok(true)
     }
 
-    /// The table has a byte of its own for each slot, and keeps an eighth of them empty.
+    /// The memory that the hash table uses. It has one control byte for each slot, and keeps an
+    /// eighth of the slots empty.
     pub(crate) fn bytes(&self) -> usize {
         self.last_minute.capacity() * 8 / 7 * (size_of::<(u64, u32)>() + 1)
     }
@@ -79,7 +80,9 @@ mod tests {
     fn idle_series_give_their_memory_back() {
         let began = Instant::now();
         let mut active = ActiveSeries::new(began);
-        (0..1000).for_each(|id| _ = active.admit(SeriesId(id), Limit::ACTIVE_SERIES));
+        for id in 0..1000 {
+            _ = active.admit(SeriesId(id), Limit::ACTIVE_SERIES);
+        }
         assert!(active.bytes() > 1000 * size_of::<(u64, u32)>());
         active.advance_to(began + (IDLE_MINUTES + 1) * MINUTE);
         assert_eq!(active.bytes(), 0);

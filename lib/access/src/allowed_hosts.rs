@@ -14,7 +14,8 @@ use http::uri::Authority;
 
 use crate::authorize::{Denied, KeyPolicy};
 
-/// No public DNS server can provide these names. Containers reach their machine by the last two.
+/// The host names that are always allowed, since no public DNS server can provide them. Containers
+/// reach their machine by the last two.
 const LOCAL_NAMES: [&str; 4] =
     ["localhost", "*.localhost", "host.docker.internal", "host.containers.internal"];
 
@@ -23,6 +24,7 @@ const LOCAL_NAMES: [&str; 4] =
 pub struct AllowedHosts(pub Arc<[String]>);
 
 impl AllowedHosts {
+    /// Checks the `Host` and `Origin` headers of a request, unless the port requires API keys.
     /// `is_cors_origin` says whether the request's origin is configured for CORS.
     pub fn check(
         &self,

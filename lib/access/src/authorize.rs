@@ -58,7 +58,7 @@ impl Permission {
     }
 }
 
-/// A request that is allowed.
+/// The sender of an authorized request, and the tenant for which it acts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
     /// The tenant to whose shares the request counts. With [`Permission::Data`], the request may
@@ -181,7 +181,7 @@ pub(crate) struct Authorizer<'a> {
     /// The API key with which the process checks its own ports.
     pub(crate) probe_key: Fingerprint,
     pub(crate) now_ms: i64,
-    /// Whom the port has authenticated in another way than by an API key.
+    /// The user or client certificate that the port has authenticated in place of an API key.
     pub(crate) principal: Option<&'a Principal>,
 }
 
@@ -208,7 +208,8 @@ impl Authorizer<'_> {
         }
     }
 
-    /// A list is allowed if a request for each of its tenants would be.
+    /// Authorizes a read of several tenants, listed as `a|b`. It is allowed if a read of each would
+    /// be.
     fn for_list(
         &self,
         policy: KeyPolicy,
@@ -220,7 +221,7 @@ impl Authorizer<'_> {
         }
         let mut first = None;
         let mut listed = Vec::new();
-        for name in BTreeSet::from_iter(list.split('|')) {
+        for name in list.split('|').collect::<BTreeSet<_>>() {
             let caller = self.for_one(policy, sent, Some(name), Permission::Data(Scope::Read))?;
             // On loopback, an unknown name would stand for the tenant `default`.
             if caller.tenant.as_str() != name {
@@ -330,7 +331,8 @@ impl Authorizer<'_> {
         Ok(Caller { name: format!("key:{}", key.name), ..caller })
     }
 
-    /// The check of scopes, in which every kind of credential ends.
+    /// Checks that `roles` grant the permission, and picks the tenant. API keys, users and client
+    /// certificates all go through this check.
     fn with_roles(
         &self,
         roles: &[Role],
@@ -354,8 +356,8 @@ impl Authorizer<'_> {
             Permission::Operate if !may_operate => return Err(Denied::ReadOnly),
             Permission::Observe | Permission::Operate => Tenant::system(),
             Permission::AnyKey => {
-                let all = BTreeSet::from_iter(Scope::ALL.into_iter().flat_map(with_scope));
-                let tenant = named.and_then(|name| all.get(name)).or(all.first());
+                let tenants: BTreeSet<_> = Scope::ALL.into_iter().flat_map(with_scope).collect();
+                let tenant = named.and_then(|name| tenants.get(name)).or(tenants.first());
                 tenant.cloned().ok_or(Denied::OtherTenant)?
             }
             Permission::Data(scope) => pick_with(scope)?,
@@ -376,12 +378,15 @@ impl Authorizer<'_> {
 
     fn known_tenant(&self, sent: Option<Fingerprint>, named: Option<&str>) -> Option<Tenant> {
         let named = named.and_then(|name| Tenant::new(name).ok());
-        named.filter(|tenant| self.tenant_registry.has_tenant(tenant)).or_else(|| {
-            match &self.tenant_registry.keys.get(&sent?)?.role {
-                Role::Tenants { tenants, .. } => pick(tenants, None).ok(),
-                Role::Operator { .. } => None,
-            }
-        })
+        if let Some(tenant) = named
+            && self.tenant_registry.has_tenant(&tenant)
+        {
+            return Some(tenant);
+        }
+        match &self.tenant_registry.keys.get(&sent?)?.role {
+            Role::Tenants { tenants, .. } => pick(tenants, None).ok(),
+            Role::Operator { .. } => None,
+        }
     }
 }
 

@@ -14,14 +14,14 @@ use crate::{
 /// The tenants `a` and `b`, and API keys whose secrets say what they are.
 fn tenant_registry() -> TenantRegistry {
     let tenant = |name: &&str| Tenant::new(name).unwrap();
-    let of = |names: &[&str]| Role::Tenants {
+    let role_for = |names: &[&str]| Role::Tenants {
         tenants: names.iter().map(tenant).collect(),
         scopes: [Write, Read].into(),
     };
     let keys = [
-        ("of-a", of(&["a"]), None),
-        ("of-both", of(&["a", "b"]), Some(11)),
-        ("expired", of(&["a"]), Some(10)),
+        ("of-a", role_for(&["a"]), None),
+        ("of-both", role_for(&["a", "b"]), Some(11)),
+        ("expired", role_for(&["a"]), Some(10)),
         ("team", Role::Tenants { tenants: [tenant(&"a")].into(), scopes: [Rules].into() }, None),
         ("operator", Role::Operator { is_read_only: false }, None),
         ("observer", Role::Operator { is_read_only: true }, None),
@@ -162,12 +162,12 @@ fn a_node_without_a_registry_lets_clients_try_again() {
 
 #[test]
 fn edges_know_only_read_only_operator_keys() {
-    let of_edges = tenant_registry().for_edge(None);
+    let edge_registry = tenant_registry().for_edge(None);
     assert_eq!(
-        decide(&of_edges, Required, "X-API-Key: operator", Observe),
+        decide(&edge_registry, Required, "X-API-Key: operator", Observe),
         Err(Denied::UnknownKey)
     );
-    assert!(decide(&of_edges, Required, "X-API-Key: observer", Observe).is_ok());
+    assert!(decide(&edge_registry, Required, "X-API-Key: observer", Observe).is_ok());
 }
 
 #[test]

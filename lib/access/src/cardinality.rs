@@ -7,14 +7,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tributary_span_names::ServiceTemplates;
 
-/// The consequences of the last count of a tenant's label sets of today.
+/// The limits that edges enforce on a tenant's new label sets. The cores derive them from their
+/// last count of today's label sets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restrictions {
-    /// Whether no service gets new label sets.
+    /// True if the tenant has reached its limit of label sets, so that no service gets new ones.
     pub is_full: bool,
     /// By service, the [labels](tributary_model::LimitedLabel) that get only frequent new values.
     pub labels: BTreeMap<String, Vec<String>>,
-    /// The services of whose span names the edges send samples.
+    /// The services for which the edges send samples of span names.
     pub sampled_services: BTreeSet<String>,
 }
 

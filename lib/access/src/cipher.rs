@@ -12,7 +12,8 @@ pub struct Cipher {
 }
 
 impl Cipher {
-    /// The secret is not stretched as a password would be, so it has to be random.
+    /// Derives a cipher from a secret. The secret is not stretched as a password would be, so it
+    /// has to be random.
     pub fn new(secret: &str) -> Self {
         let secret = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
         let [key, fingerprint] =
@@ -21,8 +22,8 @@ impl Cipher {
         Cipher { key: LessSafeKey::new(key), fingerprint: hex(&fingerprint.as_ref()[..8]) }
     }
 
-    /// The result can be decrypted only under the same `name`, so that one cannot stand in for
-    /// another.
+    /// Encrypts `content` with a random nonce. The result can be decrypted only under the same
+    /// `name`, so that one encrypted object cannot be substituted for another.
     pub fn encrypt(&self, name: &str, mut content: Vec<u8>) -> Vec<u8> {
         let nonce: [u8; NONCE_LEN] = rand::random();
         let unique = Nonce::assume_unique_for_key(nonce);

@@ -45,9 +45,11 @@ pub struct ConnectionSlots(Mutex<SlotTable>);
 /// The connections that a server is willing to evict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evictable {
-    /// For requests that end quickly, and whose clients would send them again.
+    /// Only connections that are not protected. It suits requests that end quickly, and whose
+    /// clients would send them again.
     Unprotected,
-    /// For requests that may take long, with which a tenant could protect all connections.
+    /// Any connection. It suits requests that may take long, with which a tenant could otherwise
+    /// protect all connections.
     All,
 }
 
@@ -110,21 +112,22 @@ impl ConnectionSlots {
     /// Tells one connection to close. Returns false if none is evictable.
     pub fn evict(&self, evictable: Evictable) -> bool {
         let table = self.0.lock();
-        let staying = table.by_number.values().filter(|one| !one.is_evicted());
+        let staying = table.by_number.values().filter(|connection| !connection.is_evicted());
         // For each tenant: its weight, and its connection with the lowest rank.
         let mut tenants = BTreeMap::<_, (usize, Option<_>)>::new();
-        for one in staying {
-            let tenant = one.tenant.get();
+        for connection in staying {
+            let tenant = connection.tenant.get();
             let (weight, candidate) = tenants.entry(tenant).or_default();
             *weight += if tenant.is_some() { 1 } else { STRANGER_WEIGHT };
-            let rank = (one.is_busy(), one.idle_since());
+            let rank = (connection.is_busy(), connection.idle_since());
             if candidate.is_none_or(|(first, _)| rank < first)
-                && (evictable == Evictable::All || !one.is_protected())
+                && (evictable == Evictable::All || !connection.is_protected())
             {
-                *candidate = Some((rank, one));
+                *candidate = Some((rank, connection));
             }
         }
-        let candidates = tenants.into_values().filter_map(|(weight, one)| Some((weight, one?)));
+        let candidates =
+            tenants.into_values().filter_map(|(weight, candidate)| Some((weight, candidate?)));
         let first = candidates.min_by_key(|(weight, (rank, _))| (Reverse(*weight), *rank));
         let Some((_, (_, chosen))) = first else { return false };
         chosen.is_evicted.store(true, Relaxed);
@@ -169,21 +172,24 @@ impl ConnectionActivity {
         self.certificate.get_or_init(|| certificate);
     }
 
-    /// The client certificate, unless a request has an API key. A Collector may send for several
-    /// tenants over one connection.
+    /// Returns the connection's client certificate, or `None` if the request has an API key: a
+    /// Collector may send for several tenants over one connection. An expired certificate is an
+    /// error, and closes the connection.
     pub fn certificate_for(
         &self,
         headers: &HeaderMap,
         now_ms: i64,
     ) -> Result<Option<&Principal>, Denied> {
-        let certificate = self.certificate.get().and_then(Option::as_ref);
-        let certificate = certificate.filter(|_| key_in(headers).is_none());
+        let Some(Some(certificate)) = self.certificate.get() else { return Ok(None) };
+        if key_in(headers).is_some() {
+            return Ok(None);
+        }
         // The client may have renewed it, and presents the new one only on a new connection.
-        if certificate.is_some_and(|certificate| certificate.expires_ms <= now_ms) {
+        if certificate.expires_ms <= now_ms {
             self.evicted.notify_one();
             return Err(Denied::CertificateExpired);
         }
-        Ok(certificate)
+        Ok(Some(certificate))
     }
 
     /// Creates a guard for one request, which can protect the connection.
@@ -228,7 +234,7 @@ impl ConnectionActivity {
 }
 
 impl SlotGuard {
-    /// Starts the protection.
+    /// Protects the connection from eviction until this guard is dropped.
     pub fn protect(&mut self) {
         if !self.is_protecting {
             self.is_protecting = true;

@@ -8,12 +8,14 @@ use tributary_model::Tenant;
 use tributary_proto::link::{SampledNames, ShareNames};
 use tributary_span_names::SampleOfService;
 
-/// The size of a report. It is divided equally among tenants, and then among their services.
+/// The maximum size of a report of span names. It is divided equally among tenants, and then among
+/// their services.
 const MAX_REPORT_BYTES: usize = 512 << 10;
 const MAX_SERVICE_BYTES: usize = 256 << 10;
-/// The pause between two reports is a tenth of the time since the tenant registry last changed, but
-/// within these bounds. So reports become rare once the cores learn nothing new.
+/// The shortest interval between two reports. The interval is a tenth of the time since the tenant
+/// registry last changed, so reports become rare once the cores learn nothing new.
 pub(crate) const MIN_PAUSE: Duration = Duration::from_secs(10);
+/// The longest interval between two reports.
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
@@ -28,21 +30,21 @@ impl NameSampler {
         has_template: bool,
         spans: u32,
     ) {
-        let mut all = self.0.lock();
-        let tenants = all.len();
-        let services = all.entry(tenant.clone()).or_default();
+        let mut by_tenant = self.0.lock();
+        let tenants = by_tenant.len();
+        let services = by_tenant.entry(tenant.clone()).or_default();
         let max_bytes = share_bytes(tenants, services.len()) / 2;
-        let both = services.entry(service.into()).or_default();
+        let samples = services.entry(service.into()).or_default();
         let sample =
-            if has_template { &mut both.with_template } else { &mut both.without_template };
+            if has_template { &mut samples.with_template } else { &mut samples.without_template };
         sample.offer(name, spans, max_bytes, &mut rand::thread_rng());
     }
 
     pub(crate) fn take(&self) -> ShareNames {
-        let all = std::mem::take(&mut *self.0.lock());
-        let tenants = all.len();
+        let by_tenant = std::mem::take(&mut *self.0.lock());
+        let tenants = by_tenant.len();
         let mut samples = Vec::new();
-        for (tenant, services) in all {
+        for (tenant, services) in by_tenant {
             let max_bytes = share_bytes(tenants, services.len());
             for (service, mut sample) in services {
                 sample.shrink_to(max_bytes, &mut rand::thread_rng());
@@ -54,7 +56,7 @@ impl NameSampler {
                 });
             }
         }
-        samples.retain(|one| one.with_template.len() + one.without_template.len() > 0);
+        samples.retain(|sample| sample.with_template.len() + sample.without_template.len() > 0);
         ShareNames { samples }
     }
 }

@@ -13,7 +13,8 @@ const MEASURE_FOR: Duration = Duration::from_secs(5);
 /// than wait much longer.
 const LONGEST_RETRY_S: u64 = 30;
 
-/// A tenant uses more than it may. The same request can succeed later.
+/// The error for a tenant that has exceeded a rate limit or its share of a resource. The same
+/// request can succeed later.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{what}; try again in {retry_after_s} s")]
 pub struct OverLimit {
@@ -60,7 +61,8 @@ impl Rate {
         self.level += amount as f64;
     }
 
-    /// The rate between two earlier calls that are at least [`MEASURE_FOR`] apart.
+    /// Returns the latest measured rate. Each measurement spans two calls of this method that are
+    /// at least [`MEASURE_FOR`] apart.
     pub(crate) fn per_second(&mut self, now: Instant) -> f64 {
         let (from, total) = self.measured_from;
         if now - from >= MEASURE_FOR {

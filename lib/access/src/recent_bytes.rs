@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The usual width of a window of spans, after which an edge flushes it.
+/// The length of the sliding window. It is the usual width of a window of spans, after which an
+/// edge flushes it.
 const PERIOD: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -25,7 +26,8 @@ impl RecentBytes {
         self.current += bytes;
     }
 
-    /// The previous period counts with the part of it that lies within the last ten seconds.
+    /// Estimates the bytes of the last ten seconds. The previous period counts in proportion to its
+    /// overlap with them.
     pub(crate) fn get(&mut self, now: Instant) -> u64 {
         self.advance_to(now);
         let part = 1.0 - (now - self.since).div_duration_f64(PERIOD);

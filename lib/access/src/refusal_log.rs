@@ -9,7 +9,8 @@ use tracing::info;
 const WINDOW: Duration = Duration::from_secs(60);
 const LINES_PER_WINDOW: u32 = 20;
 
-/// Known callers have a budget of their own, so that strangers cannot hide their attempts.
+/// A rate-limited log of refused requests. Known callers and strangers have separate budgets of
+/// lines, so that strangers cannot crowd out the attempts of known callers.
 #[derive(Default)]
 pub struct RefusalLog {
     known: Mutex<Budget>,
@@ -24,7 +25,8 @@ struct Budget {
 }
 
 impl RefusalLog {
-    /// `actor` is empty if the request has no valid credential.
+    /// Logs a refused request, unless the budget of lines is used up. `actor` is empty if the
+    /// request has no valid credential.
     pub fn log(&self, actor: &str, address: &str, path: &str, reason: &str) {
         let budget = if actor.is_empty() { &self.strangers } else { &self.known };
         let Some(suppressed) = budget.lock().take() else { return };

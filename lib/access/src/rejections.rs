@@ -23,27 +23,27 @@ struct ReasonCounts {
 }
 
 impl Rejections {
-    /// Returns whether it is time to log this reason.
+    /// Counts rejected items under `reason`, and returns whether it is time to log that reason.
     pub(crate) fn add(&mut self, reason: &'static str, count: u64, now: Instant) -> bool {
         let new = ReasonCounts { total: 0, recent: 0, last: now, log_next: now };
-        let of = self.0.entry(reason).or_insert(new);
-        of.total += count;
-        of.recent = count + if now - of.last < RECENT { of.recent } else { 0 };
-        of.last = now;
-        let is_due = now >= of.log_next;
+        let counts = self.0.entry(reason).or_insert(new);
+        counts.total += count;
+        counts.recent = count + if now - counts.last < RECENT { counts.recent } else { 0 };
+        counts.last = now;
+        let is_due = now >= counts.log_next;
         if is_due {
-            of.log_next = now + LOG_EVERY;
+            counts.log_next = now + LOG_EVERY;
         }
         is_due
     }
 
     pub(crate) fn totals(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.0.iter().map(|(reason, of)| (*reason, of.total))
+        self.0.iter().map(|(reason, counts)| (*reason, counts.total))
     }
 
     pub(crate) fn recent(&self, now: Instant) -> BTreeMap<String, u64> {
-        let recent = self.0.iter().filter(|(_, of)| now - of.last < RECENT);
-        recent.map(|(reason, of)| ((*reason).to_owned(), of.recent)).collect()
+        let recent = self.0.iter().filter(|(_, counts)| now - counts.last < RECENT);
+        recent.map(|(reason, counts)| ((*reason).to_owned(), counts.recent)).collect()
     }
 }
 
@@ -62,6 +62,6 @@ mod tests {
         assert!(rejections.recent(at(661)).is_empty());
         rejections.add("otlp_logs", 1, at(661));
         assert_eq!(rejections.recent(at(661))["otlp_logs"], 1);
-        assert_eq!(Vec::from_iter(rejections.totals()), [("otlp_logs", 9)]);
+        assert_eq!(rejections.totals().collect::<Vec<_>>(), [("otlp_logs", 9)]);
     }
 }

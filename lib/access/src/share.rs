@@ -7,34 +7,36 @@ use tributary_runtime::fits_share;
 /// The part that one tenant has of a queue that loses its oldest items first, such as a journal.
 ///
 /// Positions count all that was ever added to the queue, by any tenant. Neighbouring additions are
-/// merged, so the part is overestimated by at most one of `RUNS` parts of the capacity.
+/// merged, so the part is overestimated by at most the capacity divided by `SEGMENTS`.
 #[derive(Debug, Default)]
 pub struct QueueShare {
-    runs: VecDeque<Run>,
+    segments: VecDeque<Segment>,
     held: u64,
 }
 
 /// Additions of one tenant between two positions.
 #[derive(Debug)]
-struct Run {
+struct Segment {
     from: u64,
     to: u64,
     amount: u64,
 }
 
 impl QueueShare {
-    const RUNS: u64 = 64;
+    const SEGMENTS: u64 = 64;
 
-    /// Takes note that the tenant has added `amount`, after which the queue ends at the position
+    /// Records that the tenant has added `amount`, after which the queue ends at the position
     /// `end`.
     pub fn add(&mut self, amount: u64, end: u64, capacity: u64) {
         self.held += amount;
-        match self.runs.back_mut() {
-            Some(run) if end.saturating_sub(run.from) <= capacity / Self::RUNS => {
-                run.to = end.max(run.to);
-                run.amount += amount;
+        match self.segments.back_mut() {
+            Some(segment) if end.saturating_sub(segment.from) <= capacity / Self::SEGMENTS => {
+                segment.to = end.max(segment.to);
+                segment.amount += amount;
             }
-            Some(_) | None => self.runs.push_back(Run { from: end - amount, to: end, amount }),
+            Some(_) | None => {
+                self.segments.push_back(Segment { from: end - amount, to: end, amount });
+            }
         }
         self.forget_before(end.saturating_sub(capacity));
     }
@@ -47,9 +49,9 @@ impl QueueShare {
     }
 
     fn forget_before(&mut self, position: u64) {
-        while let Some(run) = self.runs.front().filter(|run| run.to <= position) {
-            self.held -= run.amount;
-            self.runs.pop_front();
+        while let Some(segment) = self.segments.front().filter(|segment| segment.to <= position) {
+            self.held -= segment.amount;
+            self.segments.pop_front();
         }
     }
 }
@@ -71,6 +73,6 @@ mod tests {
         assert_eq!(end, 3210);
         assert!(quiet.has_capacity(end, end, capacity));
         assert!(noisy.has_capacity(end, end - 200, capacity));
-        assert!(noisy.runs.len() <= 33);
+        assert!(noisy.segments.len() <= 33);
     }
 }

@@ -21,13 +21,14 @@ pub struct TenantSpec {
     pub tail_sampling: Option<TailSampling>,
     pub otlp_metrics: Option<OtlpMetrics>,
     pub ha_pairs: Option<HaLabels>,
-    /// Whether `job` and the cutover are on unless `metrics` says otherwise. The tenant's file does
-    /// not have it: it is false for ever for a tenant that is older than format level 2.
+    /// True if `job` and the cutover are on unless `metrics` says otherwise. It is not in the
+    /// tenant's file, and stays false for a tenant that is older than format level 2.
     pub has_collector_defaults: bool,
 }
 
 impl TenantSpec {
-    /// Whether any of its settings is unknown to release 0.1.0.
+    /// Whether the tenant uses a setting that release 0.1.0 does not know, and so needs format
+    /// level 2.
     pub fn needs_level_2(&self) -> bool {
         let MetricRules { names, job, cutover, prices, spans, .. } = &self.metrics;
         let has_views =
@@ -92,7 +93,7 @@ pub struct Limits {
 /// The limits that the series of a tenant's remote write requests have to meet.
 #[derive(Clone, Copy, Debug)]
 pub struct SeriesLimits {
-    /// `None` if the tenant has no such limit.
+    /// The limit of active series, or `None` if the tenant has none.
     pub active_series: Option<Limit>,
     name_length: Limit,
     value_length: Limit,
@@ -103,7 +104,7 @@ pub struct SeriesLimits {
 impl Limits {
     /// The limits that are set, by their names in the file.
     pub fn by_name(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
-        let all = [
+        let limits = [
             ("spans_per_second", self.spans_per_second),
             ("samples_per_second", self.samples_per_second),
             ("label_sets", self.label_sets),
@@ -117,15 +118,15 @@ impl Limits {
             (Limit::RULES.name, self.rules),
             (Limit::RULE_BYTES.name, self.rule_bytes),
         ];
-        all.into_iter().filter_map(|(name, limit)| Some((name, limit?)))
+        limits.into_iter().filter_map(|(name, limit)| Some((name, limit?)))
     }
 
     pub fn max_label_values(&self) -> usize {
         Limit::LABEL_VALUES.set_to(self.label_values).allowed
     }
 
-    /// Like a Prometheus, the tenant `default` has no limit of active series unless its file sets
-    /// one.
+    /// The limits for the tenant's series, with defaults filled in. Like a Prometheus, the tenant
+    /// `default` has no limit of active series unless its file sets one.
     pub fn series_limits(&self, tenant: &Tenant) -> SeriesLimits {
         let is_limited = self.active_series.is_some() || !tenant.is_built_in();
         SeriesLimits {
@@ -169,14 +170,16 @@ pub struct MetricRules {
     pub spans: SpanProcessing,
     pub templates: TemplateMode,
     pub sampling: Sampling,
-    /// Whether spans are also counted by instance and by dependency, and whether model calls are
-    /// counted. All are unless this says otherwise.
+    /// Whether spans are also counted by instance. `None` means that they are.
     pub instances: Option<bool>,
+    /// Whether spans are also counted by dependency. `None` means that they are.
     pub dependencies: Option<bool>,
+    /// Whether the tokens of calls to language models are counted. `None` means that they are.
     pub llm_tokens: Option<bool>,
     /// The tenant's own sums. They replace built-in ones of the same name.
     pub sums: Vec<AttributeSum>,
-    /// These four make the tenant's [views](crate::TenantRegistry::metric_views).
+    /// The names under which queries see the span metrics. It is a part of the tenant's
+    /// [views](crate::TenantRegistry::metric_views), as are `job`, `cutover` and `prices`.
     pub names: Option<MetricNames>,
     pub job: Option<bool>,
     pub cutover: Option<Cutover>,

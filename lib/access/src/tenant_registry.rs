@@ -14,17 +14,19 @@ use crate::tenant::{Limits, Retention, TenantSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantRegistry {
-    /// Zero stands for a node that has not received its cluster's tenant registry yet.
+    /// A number that rises with each change. It is zero on a node that has not received its
+    /// cluster's tenant registry yet.
     pub version: u64,
     /// The tenants that were applied. `default` and `system` exist without that.
     pub tenants: BTreeMap<Tenant, TenantSpec>,
     pub keys: BTreeMap<Fingerprint, Key>,
-    /// These two have only the tenants for which they are not empty.
+    /// The restrictions on new label sets, for the tenants that have any.
     pub restrictions: BTreeMap<Tenant, Restrictions>,
+    /// The templates for span names, for the tenants that have any.
     pub templates: BTreeMap<Tenant, TenantTemplates>,
     /// A copy of the cluster's settings `store.retention`. Edges get no other settings.
     pub default_retention: Option<Retention>,
-    /// The scope of the edge that has got this part of the tenant registry.
+    /// In an edge's copy of the tenant registry, the scope of that edge.
     pub edge_scope: Option<EdgeScope>,
     /// Takes the place of [`TenantSpec::has_collector_defaults`] for the tenants that were never
     /// applied. It is true if the cluster has begun at format level 2 or later.
@@ -111,22 +113,23 @@ impl TenantRegistry {
 
     /// How long the tenant's samples are kept.
     pub fn sample_retention(&self, tenant: &Tenant) -> Duration {
-        self.retention(tenant, |of| of.samples_ms)
+        self.retention(tenant, |retention| retention.samples_ms)
     }
 
     /// How long the tenant's single windows are kept.
     pub fn raw_retention(&self, tenant: &Tenant) -> Duration {
-        self.retention(tenant, |of| of.raw_ms)
+        self.retention(tenant, |retention| retention.raw_ms)
     }
 
     /// How long the tenant's deltas are kept in any resolution.
     pub fn delta_retention(&self, tenant: &Tenant) -> Duration {
         let raw = self.raw_retention(tenant);
-        let minutes = self.retention(tenant, |of| of.minutes_ms);
-        raw.max(minutes).max(self.retention(tenant, |of| of.hours_ms))
+        let minutes = self.retention(tenant, |retention| retention.minutes_ms);
+        raw.max(minutes).max(self.retention(tenant, |retention| retention.hours_ms))
     }
 
-    /// It is unlimited for a node that has not received its cluster's tenant registry yet.
+    /// Returns one retention period of a tenant, or else the cluster's default. It is unlimited on
+    /// a node that has not received its cluster's tenant registry yet.
     fn retention(&self, tenant: &Tenant, field: fn(Retention) -> Option<u64>) -> Duration {
         let own_ms = self.tenants.get(tenant).and_then(|spec| field(spec.retention));
         let default_ms = self.default_retention.and_then(field);
@@ -163,7 +166,8 @@ impl TenantRegistry {
     }
 
     pub fn templates_of(&self, tenant: &Tenant, service: &str) -> Arc<ServiceTemplates> {
-        let found = self.templates.get(tenant).and_then(|of| of.by_service.get(service));
+        let found =
+            self.templates.get(tenant).and_then(|templates| templates.by_service.get(service));
         found.cloned().unwrap_or_default()
     }
 
@@ -171,8 +175,8 @@ impl TenantRegistry {
         self.keys.iter().find(|(_, key)| key.name == name).map(|(fingerprint, _)| *fingerprint)
     }
 
-    /// The part that an edge gets. It lacks the operators' API keys that can change the cluster. If
-    /// the scope names tenants, it has nothing that is not theirs.
+    /// Returns the part of the tenant registry that an edge gets. It lacks the operators' API keys
+    /// that can change the cluster. If the scope names tenants, it has nothing that is not theirs.
     pub fn for_edge(&self, scope: Option<&EdgeScope>) -> TenantRegistry {
         let mut part = TenantRegistry { edge_scope: scope.cloned(), ..self.clone() };
         part.keys.retain(|_, key| key.role != Role::Operator { is_read_only: false });
@@ -191,12 +195,13 @@ impl TenantRegistry {
         part
     }
 
-    /// The tenants of this edge, unless it serves all.
+    /// The tenants that this edge serves, or `None` if it serves all.
     pub(crate) fn tenants_in_scope(&self) -> Option<&BTreeSet<Tenant>> {
         self.edge_scope.as_ref()?.tenants.as_ref()
     }
 
-    /// An error is the reason why the change was rejected. The tenant registry is then unchanged.
+    /// Applies a change, and raises the version if it had an effect. A rejected change leaves the
+    /// tenant registry unchanged.
     pub fn apply(&mut self, change: RegistryChange) -> Result<(), RegistryRejection> {
         let has_changed = match change {
             RegistryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
@@ -216,7 +221,7 @@ impl TenantRegistry {
         Ok(())
     }
 
-    /// Follows a change of the cluster's settings.
+    /// Updates the copy of the cluster's default retention, and raises the version if it differs.
     pub fn set_default_retention(&mut self, retention: Retention) {
         let earlier = self.default_retention.replace(retention);
         self.version += u64::from(earlier != Some(retention));

@@ -26,8 +26,8 @@ stored_field!(Feed as Bytes, |feed| feed.encode().into(), |encoded| Feed::decode
 stored_field!(Timeline as u32, |timeline| timeline.0, |number| Some(Timeline(number)));
 stored_field!(Levels as Option<Levels>, |value| Some(*value), |required| required);
 stored_field!(CoreMember as Option<CoreMember>, |value| Some(value.clone()), |required| required);
-stored_field!(Vec<String> as Strings, |all| Strings { values: all.clone() }, |all| Some(all.values));
-stored_field!(Vec<u64> as Numbers, |all| Numbers { values: all.clone() }, |all| Some(all.values));
+stored_field!(Vec<String> as Strings, |values| Strings { values: values.clone() }, |list| Some(list.values));
+stored_field!(Vec<u64> as Numbers, |values| Numbers { values: values.clone() }, |list| Some(list.values));
 stored_field!(
     Option<Bytes> as DocumentChange,
     |content| DocumentChange { content: content.clone() },

@@ -14,15 +14,16 @@ use prost::Message;
 pub use tributary_proto::metadata as messages;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A value that a field of the type `F` holds in a message.
+/// A value that converts to and from a protobuf field of the type `F`.
 pub trait Field<F>: Sized {
     fn to_field(&self) -> F;
 
-    /// Returns `None` if the field is invalid, or is required and absent.
+    /// Converts a field back to the value. Returns `None` if the field is invalid, or is required
+    /// and absent.
     fn from_field(field: F) -> Option<Self>;
 }
 
-/// A value that is a message of its own.
+/// A value that is stored as a protobuf message of its own, followed by a checksum.
 pub trait Stored: Field<Self::Message> {
     type Message: Message + Default;
 
@@ -30,7 +31,8 @@ pub trait Stored: Field<Self::Message> {
         encode_message(&self.to_field())
     }
 
-    /// Returns `None` if the bytes are damaged, or are of a kind that this build does not know.
+    /// Decodes what `encode` has written. Returns `None` if the bytes are damaged, or are of a kind
+    /// that this build does not know.
     fn decode(encoded: &[u8]) -> Option<Self> {
         Self::from_field(decode_message(encoded)?)
     }

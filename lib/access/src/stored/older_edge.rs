@@ -9,8 +9,9 @@ use crate::key::Scope;
 use crate::tenant_registry::TenantRegistry;
 
 impl TenantRegistry {
-    /// Leaves out the roles, scopes and modes that this build does not know. An edge that refused
-    /// the whole registry for one of them would go on accepting revoked API keys.
+    /// Decodes a tenant registry, and skips the roles, scopes and modes that this build does not
+    /// know. An edge that refused the whole registry for one of them would go on accepting revoked
+    /// API keys.
     pub fn decode_known(encoded: &[u8]) -> Option<Self> {
         let mut message: messages::TenantRegistry = decode_message(encoded)?;
         message.keys.retain(|_, key| {
@@ -25,7 +26,9 @@ impl TenantRegistry {
                 rules.templates = TemplateMode::default() as u32;
             }
         }
-        for service in message.templates.values_mut().flat_map(|of| of.by_service.values_mut()) {
+        for service in
+            message.templates.values_mut().flat_map(|tenant| tenant.by_service.values_mut())
+        {
             service.by_text.retain(|_, template| TemplateState::named(&template.state).is_some());
         }
         Self::from_field(message)
