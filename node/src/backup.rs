@@ -34,31 +34,33 @@ pub(crate) async fn pending_restore_source(
 
 /// Opens any bucket with the encryption key and the credentials of the configuration.
 pub(crate) fn open(url: &BucketUrl, config: &Backup) -> Result<Bucket> {
-    let secret = read_secret(given(&config.encryption_key_file), KEY_VARIABLE)?.with_context(|| {
+    let secret = read_secret(optional_path(&config.encryption_key_file), KEY_VARIABLE)?.with_context(|| {
         format!(
             "a backup needs an encryption key, in backup.encryption_key_file or in {KEY_VARIABLE}. A restore needs the key with \
              which the backup was made. For a new backup, make one with 'openssl rand -hex 32', and keep a copy away from the cluster"
         )
     })?;
-    let store =
-        url.open(given(&config.credentials_file)).with_context(|| format!("cannot open {url}"))?;
+    let store = url
+        .open(optional_path(&config.credentials_file))
+        .with_context(|| format!("cannot open {url}"))?;
     Ok(Bucket::new(url.to_string(), store, EncryptionKeys::new(&secret)?))
 }
 
-/// Reads `backup.encryption_key_file` again and again, so that a key can be replaced without a restart.
+/// Reads `backup.encryption_key_file` periodically, so that a key can be replaced without a
+/// restart.
 pub(crate) async fn follow_keys(file: String, keys: EncryptionKeys) {
     let read = || anyhow::Ok(keys.replace(&std::fs::read_to_string(&file)?)?);
     let mut is_logged = false;
     loop {
         sleep(READ_KEYS_EVERY).await;
         let problem = read().err();
-        if let Some(error) = problem.as_ref().filter(|_| !is_logged) {
+        if !is_logged && let Some(error) = &problem {
             warn!("the backup keeps its earlier keys, since {file} cannot be used: {error}");
         }
         is_logged = problem.is_some();
     }
 }
 
-fn given(file: &str) -> Option<&Path> {
+fn optional_path(file: &str) -> Option<&Path> {
     (!file.is_empty()).then(|| Path::new(file))
 }

@@ -91,14 +91,14 @@ pub async fn run(options: Options) -> Result<()> {
     let writes = remote_write::handler(&process, &edge, shards.clone());
     let remainder = inputs::start(&mut process, otlp, edge.clone(), shards.clone(), writes).await?;
     if let Some(seed) = process.options().demo {
-        let region = region_of(&process);
+        let region = configured_region(&process);
         inputs::start_demo(&mut process, demo::seed_for(seed, name), &region, edge.clone()).await?;
     }
     let state = state.merge(self_metrics::metrics_route(process.registry().clone()));
     let state = process.endpoints().guard().protect(state);
     let RunningCopy { stage: mut copy_stage, router } = match process.copy_queue.clone() {
         Some(queue) => {
-            local_copy::start(&mut process, name, (edge.clone(), queue), shards.clone(), state)?
+            local_copy::start(&mut process, name, edge.clone(), queue, shards.clone(), state)?
         }
         None => {
             local_copy::delete(&process.options().data).await?;
@@ -216,8 +216,9 @@ impl ClusterLink {
     }
 }
 
-/// Delays readiness. An edge that has just joined would reject every API key, and exporters do not
-/// repeat such requests. And the volume of an edge that is listed as signed off may be deleted.
+/// Keeps the edge from being ready until it has the tenant registry and has signed on. An edge that
+/// has just joined would reject every API key, and exporters do not repeat such requests. And the
+/// volume of an edge that is listed as signed off may be deleted.
 fn await_cluster(process: &mut Process, shards: Arc<RemoteShards>) {
     let mut registries = process.access().subscribe();
     let reason = "the edge is new or has signed off, and no core has answered it yet";
@@ -243,16 +244,19 @@ async fn rejoin_after(error: anyhow::Error, process: &Process) -> anyhow::Error 
     }
 }
 
-fn region_of(process: &Process) -> String {
+fn configured_region(process: &Process) -> String {
     process.config().edge.external_labels.get("region").cloned().unwrap_or_default()
 }
 
-/// The cores drop the data of an edge that lacks the labels of its scope, so these win over the
-/// configuration. Its token gives the first ones.
+/// Sets the labels of the edge's scope as external labels in `config`. The cores drop the data of
+/// an edge that lacks them, so they win over the configured ones. Until a scope is saved, they come
+/// from the edge's token.
 fn follow_scope(identity: &NodeIdentity, saved: Option<EdgeScope>, config: &mut Config) {
     let fixed = saved.map(|scope| scope.labels).unwrap_or_else(|| {
         let NodeCredentials { mut labels, location, .. } = identity.credentials();
-        labels.extend((!location.is_empty()).then(|| (EdgeScope::REGION.into(), location)));
+        if !location.is_empty() {
+            labels.insert(EdgeScope::REGION.into(), location);
+        }
         labels
     });
     for (name, value) in fixed {
@@ -266,7 +270,8 @@ fn follow_scope(identity: &NodeIdentity, saved: Option<EdgeScope>, config: &mut 
     }
 }
 
-/// The token of an edge decides on its host names, whatever the configuration says.
+/// Warns if the edge's certificate lacks host names that its clients may use. The token of an edge
+/// decides on its host names, whatever the configuration says.
 fn check_hosts(identity: &NodeIdentity, ports: &Ports, config: &Config) {
     let lacks_names = config.listen.hosts.iter().any(|name| !identity.hosts.contains(name));
     let has_own_certificate = !config.listen.tls.cert_file.is_empty() || config.listen.tls.insecure;
@@ -300,14 +305,15 @@ impl CoreList {
         CoreList { name, configured, joined: joined.to_vec(), transport: config.link.transport }
     }
 
-    /// Each edge has an order of its own. So the edges spread evenly over the cores, also those of
-    /// a core that fails.
+    /// Returns the addresses of the cores for both transports, in the order in which this edge
+    /// tries them. Each edge has an order of its own. So the edges spread evenly over the cores,
+    /// also those of a core that fails.
     pub(crate) fn all_in_order(&self, known: &[CoreAddress]) -> Addresses {
         let mut quic = self.configured.clone();
         if quic.is_empty() {
             quic.extend(known.iter().map(|core| core.link.clone()));
         }
-        let mut tcp = Vec::from_iter(known.iter().map(|core| core.admin.clone()));
+        let mut tcp: Vec<_> = known.iter().map(|core| core.admin.clone()).collect();
         for cores in [&mut quic, &mut tcp] {
             cores.sort_by_cached_key(|core| xxh3_64(format!("{} {core}", self.name).as_bytes()));
         }
@@ -316,7 +322,7 @@ impl CoreList {
         Addresses { quic, tcp }
     }
 
-    /// The addresses of the transports that the edge may use.
+    /// The addresses of the cores in this edge's order, for only the transports that it may use.
     fn in_order(&self, known: &[CoreAddress]) -> Addresses {
         let mut addresses = self.all_in_order(known);
         match self.transport {
@@ -343,7 +349,7 @@ async fn link_to_cores(
     process.registry().add(&[], move || errors.collect());
     let observed = link.clone();
     process.registry().add(&[], move || link_metrics(observed.status()));
-    let region = region_of(process);
+    let region = configured_region(process);
     let files = process.folder().disk.clone();
     let access = process.access();
     let shards = RemoteShards::load(link.clone(), region, files, access, process.clock()).await?;
@@ -398,7 +404,7 @@ fn banner(name: &str, process: &Process, cores: &[String]) -> String {
     )
 }
 
-/// Shows the edge's own state, and rejects queries.
+/// The routes of an edge's API port: `/` shows the edge's own state, and queries are rejected.
 fn state_routes(
     name: &str,
     joined_cluster: watch::Receiver<Option<JoinedCluster>>,
@@ -407,7 +413,7 @@ fn state_routes(
 ) -> Routes {
     let hosts: BTreeSet<_> =
         cores.iter().filter_map(|core| core.rsplit_once(':')).map(|(host, _)| host).collect();
-    let hosts = Vec::from_iter(hosts).join(" or ");
+    let hosts = hosts.into_iter().collect::<Vec<_>>().join(" or ");
     let lack = if has_copy {
         "cannot serve its local copy at the moment, for a reason that /health/status on the health port gives"
     } else {

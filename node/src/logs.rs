@@ -155,7 +155,7 @@ mod tests {
                 drop(debug_span!(target: TARGET, "parse"));
                 current_report().phases
             });
-            assert_eq!(Vec::from_iter(phases.into_keys()), [Phase::Parse], "{level:?}");
+            assert_eq!(phases.into_keys().collect::<Vec<_>>(), [Phase::Parse], "{level:?}");
         }
     }
 

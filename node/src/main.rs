@@ -250,8 +250,8 @@ fn main() {
         Command::Check { file } => check_config(&file),
     };
     exit(ended.unwrap_or_else(|error| {
-        let lines =
-            Vec::from_iter(format!("{error:#}").lines().map(tributary_model::escape_controls));
+        let lines: Vec<_> =
+            format!("{error:#}").lines().map(tributary_model::escape_controls).collect();
         eprintln!("tributary: {}", lines.join("\n"));
         FAILURE
     }));

@@ -51,12 +51,11 @@ fn rows(command: &Command) -> Vec<String> {
     let row = |argument: &Arg| {
         let mut help = argument.get_help().map(|help| format!("{help}.")).unwrap_or_default();
         if argument.get_action().takes_values() {
-            let values = Vec::from_iter(
-                argument
-                    .get_possible_values()
-                    .iter()
-                    .map(|value| format!("`{}`", value.get_name())),
-            );
+            let values: Vec<_> = argument
+                .get_possible_values()
+                .iter()
+                .map(|value| format!("`{}`", value.get_name()))
+                .collect();
             if !values.is_empty() {
                 help += &format!(" Values: {}.", values.join(", "));
             }

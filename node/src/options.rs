@@ -24,7 +24,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Minimum number of segments of a journal. Small journals have smaller segments.
 const MIN_SEGMENTS: u64 = 4;
 
-/// `labels` are added to the configured ones and win over them.
+/// The options of an edge whose files are in the folder `dir`. `labels` are added to the configured
+/// external labels, and win over them.
 pub(crate) fn edge(
     edge: &Edge,
     budgets: &Budgets,
@@ -95,7 +96,8 @@ pub(crate) fn check_query_memory(more_bytes: usize) -> Result<(), String> {
     memory::check_query(more_bytes).map_err(|error| error.to_string())
 }
 
-/// `usual_shards` is the number of shards of a new cluster, unless the file has one.
+/// The options of a core as a member of its cluster. `usual_shards` is the number of shards of a
+/// new cluster, unless the file has one.
 pub(crate) fn core(config: &Config, usual_shards: u16) -> CoreOptions {
     CoreOptions {
         zone: config.link.zone.clone(),
@@ -166,7 +168,8 @@ pub(crate) fn parquet_export(
     }))
 }
 
-/// The number of shards is not set here, since a store has that of its cluster.
+/// The options of the store. The number of shards is not set here, since a store has that of its
+/// cluster.
 pub(crate) fn store(store: &Store, budgets: &Budgets) -> tributary_store::Options {
     let usual = tributary_store::Options::default();
     let max_bytes = store.max_log_size.get();

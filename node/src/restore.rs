@@ -18,7 +18,8 @@ use tributary_runtime::{Clock, SystemClock};
 use crate::process::{self, RestoreSource};
 use crate::{backup, options};
 
-/// `data` must not exist, or be an empty folder.
+/// Restores a copy of a cluster's data from its backup into the folder `data`, which must not
+/// exist, or be empty.
 pub async fn restore(from: &RestoreSource, config: &Config, data: &Path) -> Result<()> {
     let is_empty = !data.exists() || std::fs::read_dir(data)?.next().is_none();
     ensure!(is_empty, "{} is not empty: restore into a new folder", data.display());

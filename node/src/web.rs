@@ -11,7 +11,7 @@ use tributary_http::{Methods, Routes};
 use xxhash_rust::xxh3::xxh3_64;
 
 const HTML: &str = include_str!("../web/index.html");
-/// The name, the type and the content of each file.
+/// The file name, the media type and the content of each asset of the web UI.
 const ASSETS: [(&str, &str, &str); 4] = [
     ("page.js", "text/javascript", include_str!("../web/dist/page.js")),
     ("page.css", "text/css", include_str!("../web/dist/page.css")),
@@ -19,8 +19,8 @@ const ASSETS: [(&str, &str, &str); 4] = [
     ("licenses.txt", "text/plain", include_str!("../web/dist/licenses.txt")),
 ];
 
-/// The web UI has no data, so it needs no API key. All views are on one level, so that relative
-/// links work behind a proxy that adds a prefix.
+/// The routes of the web UI. Its files contain no data, so they need no API key. All views are on
+/// one level, so that relative links work behind a proxy that adds a prefix.
 #[rustfmt::skip]
 pub fn routes() -> Routes {
     Routes::default()
@@ -55,8 +55,8 @@ async fn page() -> impl IntoResponse {
     (headers, respond("text/html", HTML.replace("{{NONCE}}", &nonce)))
 }
 
-/// The names stay the same from release to release, so browsers have to ask whether their copy is
-/// current.
+/// Serves a script or a style sheet with an ETag. The names stay the same from release to release,
+/// so browsers have to ask whether their copy is current.
 async fn asset(Path(name): Path<String>, request: HeaderMap) -> Response {
     let Some((_, kind, content)) = ASSETS.into_iter().find(|(known, ..)| *known == name) else {
         return StatusCode::NOT_FOUND.into_response();

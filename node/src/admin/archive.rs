@@ -27,7 +27,7 @@ use tributary_runtime::Budget;
 
 pub(super) const NO_ARCHIVE: &str =
     "this core was not installed from an archive, so it has none to serve";
-/// The downloads that run at the same time. A further one waits for at most [`WAIT_TIMEOUT`].
+/// The maximum number of concurrent downloads. A further one waits for at most [`WAIT_TIMEOUT`].
 const MAX_DOWNLOADS: usize = 16;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time in which a client has to read the whole archive.
@@ -47,6 +47,7 @@ impl Archive {
         Archive { folder: folder.to_owned(), hashes: OnceCell::new() }
     }
 
+    /// Returns the address at which this core serves its release, with the hashes of the files.
     /// Returns `None` if the files are not there, as with a program that was built on this machine.
     pub(super) async fn describe(&self, cluster: &Cluster) -> Option<ServedArchive> {
         let files = [SCRIPT_PATH, ARCHIVE_PATH].map(|path| self.file(path));
@@ -63,11 +64,13 @@ impl Archive {
 
     pub(super) fn router(&self) -> Router {
         let downloads = Budget::new(MAX_DOWNLOADS);
-        [SCRIPT_PATH, ARCHIVE_PATH].into_iter().fold(Router::new(), |router, path| {
+        let mut router = Router::new();
+        for path in [SCRIPT_PATH, ARCHIVE_PATH] {
             let file = self.file(path);
             let downloads = downloads.clone();
-            router.route(path, get(move || send(file, downloads)))
-        })
+            router = router.route(path, get(move || send(file, downloads)));
+        }
+        router
     }
 
     fn file(&self, path: &str) -> PathBuf {
@@ -88,9 +91,10 @@ async fn send(path: PathBuf, downloads: Budget) -> Response {
     };
     let chunks = stream::try_unfold((file, permit), |(mut file, permit)| async {
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
-        io::Result::Ok(
-            (file.read_buf(&mut chunk).await? > 0).then(|| (chunk.freeze(), (file, permit))),
-        )
+        if file.read_buf(&mut chunk).await? == 0 {
+            return io::Result::Ok(None);
+        }
+        Ok(Some((chunk.freeze(), (file, permit))))
     });
     let body = timed_body(chunks, DOWNLOAD_TIMEOUT, |_| false);
     ([(header::CONTENT_LENGTH, metadata.len())], body).into_response()

@@ -28,7 +28,7 @@ impl Login for LoginService {
     async fn poll(&self, request: Request<PollLoginRequest>) -> Answer<PollLoginResponse> {
         let polled = self.sign_in()?.poll_device_flow(&request.get_ref().flow).await;
         let (session, slow_down_ms) = match polled.map_err(status)? {
-            DevicePoll::Done(signed_in) => (Some(session_of(signed_in)), 0),
+            DevicePoll::Done(signed_in) => (Some(user_session(signed_in)), 0),
             DevicePoll::Pending(more) => (None, more.as_millis() as u64),
         };
         Ok(Response::new(PollLoginResponse { session, slow_down_ms }))
@@ -36,7 +36,7 @@ impl Login for LoginService {
 
     async fn refresh(&self, request: Request<SessionRequest>) -> Answer<UserSession> {
         let refreshed = self.sign_in()?.refresh(&request.get_ref().session).await;
-        Ok(Response::new(session_of(refreshed.map_err(status)?)))
+        Ok(Response::new(user_session(refreshed.map_err(status)?)))
     }
 
     async fn logout(&self, request: Request<SessionRequest>) -> Answer<LogoutResponse> {
@@ -51,7 +51,7 @@ impl LoginService {
     }
 }
 
-fn session_of(SignedIn { session, name, valid_ms }: SignedIn) -> UserSession {
+fn user_session(SignedIn { session, name, valid_ms }: SignedIn) -> UserSession {
     UserSession { session, name, valid_ms }
 }
 

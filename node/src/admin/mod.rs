@@ -9,5 +9,5 @@ mod rules;
 mod server;
 mod status;
 
-pub(crate) use server::{AdminService, permission_of};
+pub(crate) use server::{AdminService, required_permission};
 pub(crate) use status::status;

@@ -286,14 +286,16 @@ impl Admin for AdminService {
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Answer<Explanation> {
         let tenant = self.tenant_to_read(&request, &request.get_ref().tenant)?;
-        let explained = self.api.explain(tenant, Vec::from_iter(request.into_inner().parameters));
+        let explained =
+            self.api.explain(tenant, request.into_inner().parameters.into_iter().collect());
         let explanation = explained.await.map_err(Status::failed_precondition)?;
         Ok(Response::new(Explanation { json: serde_json::json!(explanation).to_string() }))
     }
 
     async fn plan_query(&self, request: Request<PlanQueryRequest>) -> Answer<QueryPlan> {
         let tenant = self.tenant_to_read(&request, &request.get_ref().tenant)?;
-        let planned = self.api.plan_query(tenant, Vec::from_iter(request.into_inner().parameters));
+        let planned =
+            self.api.plan_query(tenant, request.into_inner().parameters.into_iter().collect());
         Ok(Response::new(QueryPlan { json: planned.await.map_err(Status::failed_precondition)? }))
     }
 
@@ -350,12 +352,16 @@ impl AdminService {
         pod_joins: Option<PodJoins>,
         sign_in: Option<Arc<SignIn>>,
     ) -> Router {
-        let registration = self.core.control.ca.identity().is_ok().then(|| RegistrationService {
-            cluster: self.core.cluster.clone(),
-            control: self.core.control.clone(),
-            archive: self.archive.clone(),
-            pod_joins,
-        });
+        let registration = if self.core.control.ca.identity().is_ok() {
+            Some(RegistrationService {
+                cluster: self.core.cluster.clone(),
+                control: self.core.control.clone(),
+                archive: self.archive.clone(),
+                pod_joins,
+            })
+        } else {
+            None
+        };
         let files = self.archive.router();
         let login =
             LoginServer::new(LoginService(sign_in)).max_decoding_message_size(MAX_LOGIN_BYTES);
@@ -419,7 +425,7 @@ fn list_backups_answer(listing: BackupListing) -> ListBackupsResponse {
 
 /// The permission that each method requires. The registration methods check tokens and signatures
 /// themselves. A method that is not listed needs a full operator, and so is audited.
-pub(crate) fn permission_of(path: &str) -> Option<Permission> {
+pub(crate) fn required_permission(path: &str) -> Option<Permission> {
     if [SCRIPT_PATH, ARCHIVE_PATH].contains(&path) {
         return None;
     }

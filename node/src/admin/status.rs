@@ -6,7 +6,7 @@ use tributary_control::ControlError;
 use tributary_core::CoreError;
 use tributary_rules::RulesError;
 
-/// The message of a status is a header, whose size is limited.
+/// The maximum length of a status's message. It is sent as a header, whose size is limited.
 const MAX_MESSAGE_CHARS: usize = 2000;
 
 pub(super) type Answer<T> = Result<Response<T>, Status>;
@@ -61,5 +61,5 @@ pub(crate) fn status(error: impl Into<ControlError>) -> Status {
 }
 
 fn with_message(code: Code, error: &impl ToString) -> Status {
-    Status::new(code, String::from_iter(error.to_string().chars().take(MAX_MESSAGE_CHARS)))
+    Status::new(code, error.to_string().chars().take(MAX_MESSAGE_CHARS).collect::<String>())
 }

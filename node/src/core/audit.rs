@@ -17,10 +17,12 @@ use tributary_metadata::{Actor, AuditEvent, AuditOwner, AuditRecord};
 use tributary_oidc::SignInError;
 use tributary_raft::{AuditScope, Cluster};
 
-/// A request that has changed nothing has to respond also while the cluster has no quorum.
+/// How long a response waits for the audit record of a request that has changed nothing. Such a
+/// request has to get a response also while the cluster has no quorum.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The guard has to be added afterwards, so that it runs first.
+/// Adds the middleware that audits requests to a router. The guard has to be added afterwards, so
+/// that it runs first.
 pub(super) fn audited(router: Router, cluster: &Cluster) -> Router {
     router.layer(from_fn_with_state(cluster.clone(), audit))
 }
@@ -66,7 +68,9 @@ async fn audit(State(cluster): State<Cluster>, mut request: Request, next: Next)
     response
 }
 
-/// The message for an operator is left out, since it can quote a file with a secret in it.
+/// Returns why a request has failed, for the log, or `None` if there is no failure to log. A gRPC
+/// status's message is included only for public methods, since one for an operator can quote a file
+/// with a secret in it.
 fn failure(response: &Response, is_public: bool) -> Option<String> {
     if let Some(error) = response.extensions().get::<SignInError>() {
         return Some(error.to_string());

@@ -1,4 +1,4 @@
-//! Tests of edges that an earlier run had and this one does not.
+//! Tests of edges that an earlier start of the process had and this one does not.
 
 use tributary_model::Labels;
 use tributary_receivers::serving::Listeners;

@@ -43,14 +43,15 @@ metric_specs! {
 }
 
 const DIR: &str = "local-copy";
-/// The queries of users that run at the same time.
+/// The maximum number of users' queries that run at the same time.
 const RUNNING_QUERIES: usize = 4;
-/// The threads of the shard and the rules.
+/// The number of threads for the local copy's shard and rules.
 const THREADS: usize = 2;
 
-/// The local copy of an edge that runs.
+/// The task and the API of an edge's local copy, once it is started.
 pub(crate) struct RunningCopy {
-    /// It has to stop after the edge's last flush. Its failure is no reason to stop the edge.
+    /// The task that runs the copy. It has to stop after the edge's last flush. Its failure is no
+    /// reason to stop the edge.
     pub(crate) stage: TaskGroup,
     /// The routes of the edge's API port.
     pub(crate) router: Router,
@@ -69,7 +70,8 @@ struct Host {
 pub(crate) fn start(
     process: &mut Process,
     name: &str,
-    (edge, queue): (EdgeHandle, Arc<CopyQueue>),
+    edge: EdgeHandle,
+    queue: Arc<CopyQueue>,
     cores: Arc<RemoteShards>,
     fallback: Router,
 ) -> Result<RunningCopy> {
@@ -156,7 +158,7 @@ fn serve(
         while statuses.changed().await.is_ok() {
             let core = statuses.borrow_and_update().core.clone();
             let router = core.map_or(fallback.clone(), |core| {
-                let api = setup.of(&core, None, core.control.edges.with_own(edges.clone()));
+                let api = setup.build(&core, None, core.control.edges.with_own(edges.clone()));
                 let metrics = self_metrics::metrics_route(registry.clone());
                 guard.protect(api::routes(api).merge(web::routes()).merge(metrics))
             });
@@ -183,11 +185,20 @@ fn observe(process: &Process, statuses: watch::Receiver<CopyStatus>, queue: Arc<
     });
     process.health().watch("local_copy", move || {
         let CopyStatus { core, failure, refusal, .. } = statuses.borrow().clone();
-        let problem = failure
-            .map(|failure| format!("the local copy has stopped: {failure}"))
-            .or_else(|| core?.rules.health().notification_problems.pop())
-            .or_else(|| Some(format!("the local copy gets no rules and deletes: {}", refusal?)));
-        problem.map_or(ComponentHealth::Ok, ComponentHealth::degraded)
+        if let Some(failure) = failure {
+            return ComponentHealth::degraded(format!("the local copy has stopped: {failure}"));
+        }
+        if let Some(core) = core
+            && let Some(problem) = core.rules.health().notification_problems.pop()
+        {
+            return ComponentHealth::degraded(problem);
+        }
+        match refusal {
+            Some(refusal) => ComponentHealth::degraded(format!(
+                "the local copy gets no rules and deletes: {refusal}"
+            )),
+            None => ComponentHealth::Ok,
+        }
     });
 }
 
@@ -219,7 +230,7 @@ impl CopyHost for Host {
 
     async fn space(&self) -> CopySpace {
         let folder = self.folder.clone();
-        let used_bytes = spawn_blocking(move || size_of(&folder)).await.unwrap_or(0);
+        let used_bytes = spawn_blocking(move || folder_bytes(&folder)).await.unwrap_or(0);
         CopySpace { used_bytes, is_disk_nearly_full: self.disk_space.borrow().is_nearly_full() }
     }
 
@@ -235,12 +246,13 @@ async fn delete_folder(folder: PathBuf) -> io::Result<()> {
     }
 }
 
-/// Files that vanish meanwhile do not count.
-fn size_of(folder: &Path) -> u64 {
+/// The total size of the files in a folder and its subfolders. Files that vanish meanwhile do not
+/// count.
+fn folder_bytes(folder: &Path) -> u64 {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let sizes = entries.filter_map(|entry| {
         let metadata = entry.metadata().ok()?;
-        Some(if metadata.is_dir() { size_of(&entry.path()) } else { metadata.len() })
+        Some(if metadata.is_dir() { folder_bytes(&entry.path()) } else { metadata.len() })
     });
     sizes.sum()
 }

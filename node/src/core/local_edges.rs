@@ -2,9 +2,9 @@
 //!
 //! All edges have the same configuration. Those of the demo add their region as a label.
 //!
-//! An earlier run may have had edges that this run does not have, such as those of `--demo`. They
-//! are drained: they send their remaining data to the store, and their producers are closed.
-//! Otherwise queries would wait for more data of them.
+//! An earlier start of the process may have had edges that this one does not have, such as those of
+//! `--demo`. They are drained: they send their remaining data to the store, and their producers are
+//! closed. Otherwise queries would wait for more data of them.
 
 use std::sync::Arc;
 
@@ -79,8 +79,8 @@ impl CoreProcess {
         Ok(())
     }
 
-    /// Starts to drain an edge of an earlier run. If the edge cannot be opened, the core reports
-    /// that and continues.
+    /// Starts to drain an edge that is left over from an earlier start of the process. If the edge
+    /// cannot be opened, the core reports that and continues.
     async fn drain_edge(&mut self, name: &str) {
         let dir = format!("{EDGES_DIR}/{name}");
         let component = format!("drain:{name}");

@@ -9,7 +9,7 @@ use tributary_runtime::{MetricKind, MetricSpec};
 
 use super::running::CoreProcess;
 use super::servers::ServerListeners;
-use crate::self_metrics::memory::OF_COMPONENTS;
+use crate::self_metrics::memory::HEAP_CONSUMERS;
 
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
@@ -20,7 +20,7 @@ const TABLE_HEADER: &str = "
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
 /// once it evaluates rules, rejects data or fills its disk.
-const OF_CLUSTERS: [&str; 32] = [
+const CLUSTER_METRICS: [&str; 32] = [
     "tributary_incidents_ongoing",
     "tributary_incident_search_lag_seconds",
     "tributary_incident_search_bytes",
@@ -56,7 +56,7 @@ const OF_CLUSTERS: [&str; 32] = [
 ];
 
 /// The prefixes of the metrics that need a destination, a source or a local copy.
-const OF_FEATURES: [&str; 5] = [
+const FEATURE_PREFIXES: [&str; 5] = [
     "tributary_local_copy_",
     "tributary_forward_",
     "tributary_remote_write_out_",
@@ -112,8 +112,8 @@ async fn declared_metrics_are_those_of_a_running_node() {
     }
     for (name, spec) in specs {
         // Every core has the relay for tail sampling.
-        let is_absent = OF_CLUSTERS.contains(&name)
-            || (OF_FEATURES.iter().any(|prefix| name.starts_with(prefix))
+        let is_absent = CLUSTER_METRICS.contains(&name)
+            || (FEATURE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
                 && !name.contains("_relay_"));
         let series = exported.iter().filter(|metric| metric.name == name).count();
         assert_eq!(series == 0, is_absent, "{name} has {series} series");
@@ -126,14 +126,14 @@ async fn declared_metrics_are_those_of_a_running_node() {
 #[test]
 fn memory_by_consumer_adds_up_declared_gauges() {
     let declared = declared();
-    for name in OF_COMPONENTS.into_iter().flat_map(|(_, gauges)| gauges) {
+    for name in HEAP_CONSUMERS.into_iter().flat_map(|(_, gauges)| gauges) {
         let spec = declared.iter().find(|spec| spec.name == *name);
         assert_eq!(spec.map(|spec| spec.kind), Some(MetricKind::Gauge), "{name}");
     }
 }
 
 fn declared() -> Vec<&'static MetricSpec> {
-    let of_crates = [
+    let by_crate = [
         tributary_edge::METRICS,
         tributary_receivers::METRICS,
         tributary_forward::METRICS,
@@ -152,11 +152,11 @@ fn declared() -> Vec<&'static MetricSpec> {
         tributary_runtime::METRICS,
         crate::METRICS,
     ];
-    of_crates.concat().into_iter().flatten().collect()
+    by_crate.concat().into_iter().flatten().collect()
 }
 
 fn row(spec: &MetricSpec) -> String {
-    let quoted = |words: &[&str]| Vec::from_iter(words.iter().map(|word| format!("`{word}`")));
+    let quoted = |words: &[&str]| words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>();
     let mut labels = quoted(spec.labels);
     if let Some(by) = spec.breakdown {
         labels.push(format!("`{}`: {}", by.label, quoted(&(by.values)()).join(", ")));

@@ -38,7 +38,7 @@ impl QueryApi {
             },
             alertmanagers: alertmanagers
                 .iter()
-                .map(|of| (alerts_url(of), of.tenants.clone()))
+                .map(|alertmanager| (alerts_url(alertmanager), alertmanager.tenants.clone()))
                 .collect(),
             configuration: config.to_yaml(),
             ..api::Options::default()
@@ -53,7 +53,12 @@ impl QueryApi {
         QueryApi { options, engine, names, access: process.access(), clock: process.clock() }
     }
 
-    pub(super) fn of(&self, core: &CoreHandle, disk: Option<RealDisk>, edges: EdgeRegistry) -> Api {
+    pub(super) fn build(
+        &self,
+        core: &CoreHandle,
+        disk: Option<RealDisk>,
+        edges: EdgeRegistry,
+    ) -> Api {
         let CoreHandle { scrub, series, rules, cluster, control, .. } = core.clone();
         let options = api::Options {
             slow_queries: rules.slow_queries().clone(),

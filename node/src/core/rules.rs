@@ -40,7 +40,8 @@ pub(super) fn evaluation_options(process: &Process) -> Options {
         "" => process.endpoints().url(process.endpoints().ports().api),
         given => given.into(),
     };
-    let slow_from = Some(config.query.log_slower_than.get()).filter(|time| !time.is_zero());
+    let threshold = config.query.log_slower_than.get();
+    let slow_from = if threshold.is_zero() { None } else { Some(threshold) };
     Options {
         naming: config.span_metric_names.naming(),
         external: External { url, labels: Labels::from_pairs(&config.rules.external_labels) },

@@ -28,8 +28,8 @@ use crate::process::ports::Ports;
 use crate::process::{DataFolder, Joining, Options, Process, Protection};
 use crate::{backup, health, inputs, remote_write};
 
-/// On a busy processor, a thread with this nice value gets a third as much time as one that takes
-/// spans or runs Raft.
+/// The nice value of the threads that run queries. On a busy processor, such a thread gets a third
+/// as much time as one that takes spans or runs Raft.
 pub(super) const QUERY_NICE: i32 = 5;
 
 const CHECK_READINESS_EVERY: Duration = Duration::from_millis(500);
@@ -38,13 +38,15 @@ pub(super) struct CoreProcess {
     pub(super) profile: Profile,
     pub(super) process: Process,
     pub(super) core: Core,
-    /// It is `None` if no other node can reach this core.
+    /// Accepts the TCP connections of edges that arrive on the admin port. It is `None` if no other
+    /// node can reach this core.
     pub(super) link_acceptor: Option<TcpAcceptor>,
     /// The handler of remote write, for the API port and the OTLP/HTTP port.
     pub(super) remote_write: WriteHandler,
     /// The threads that run queries, and the reads of other cores for theirs.
     pub(super) query_workers: Workers,
-    /// Edges of earlier runs, which end once they have sent all data.
+    /// The edges that are left over from earlier starts of the process. Each ends once it has sent
+    /// all its data.
     pub(super) draining_stage: TaskGroup,
     /// The receivers of the demo's edges, which the prober checks.
     pub(super) demo_targets: Vec<Target>,
@@ -135,8 +137,9 @@ async fn start_core(
     let config = process.config();
     let mut member = options::core(config, profile.shards);
     member.access = process.access();
-    let of_peer = if profile.has(Role::Peer) { process.endpoints().identity() } else { None };
-    let link = of_peer.map(|identity| link::listen(process, identity, &mut member)).transpose()?;
+    let peer_identity = if profile.has(Role::Peer) { process.endpoints().identity() } else { None };
+    let link =
+        peer_identity.map(|identity| link::listen(process, identity, &mut member)).transpose()?;
     let (link, link_acceptor) = link.unzip();
     // On the threads of the API, a rule would wait for all running queries each time that it
     // yields.
@@ -159,8 +162,10 @@ async fn start_core(
         rule_executor: executor(rule_workers),
     };
     // Any other core applies its file, if only once a full disk has free space again.
-    let file = process.options().config_file.as_ref().filter(|_| profile.has(Role::Peer));
-    let text = file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
+    let text = match &process.options().config_file {
+        Some(file) if profile.has(Role::Peer) => std::fs::read_to_string(file).unwrap_or_default(),
+        _ => String::new(),
+    };
     let options = tributary_core::Options {
         standby: Arc::default(),
         member,
@@ -175,10 +180,11 @@ async fn start_core(
         table: options::parquet_export(&config.parquet_export)
             .context("cannot open the bucket of parquet_export.url")?,
     };
-    let key_file = Some(config.backup.encryption_key_file.clone())
-        .filter(|file| !["", "-"].contains(&&**file));
-    if let Some((file, bucket)) = key_file.zip(environment.backup.as_ref()) {
-        let reader = backup::follow_keys(file, bucket.keys.clone());
+    let key_file = config.backup.encryption_key_file.clone();
+    if !["", "-"].contains(&key_file.as_str())
+        && let Some(bucket) = &environment.backup
+    {
+        let reader = backup::follow_keys(key_file, bucket.keys.clone());
         process.input_stage().spawn_endless("the reader of backup.encryption_key_file", reader);
     }
     match Core::start(environment, options).await.map(|core| (core, link_acceptor)) {

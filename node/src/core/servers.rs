@@ -136,7 +136,7 @@ impl CoreProcess {
         };
         let router = audited(service.router(pod_joins, sign_in), &self.core.handle().cluster);
         let router = Guard { keys, ..process.endpoints().guard().clone() }
-            .protect_grpc(router, admin::permission_of);
+            .protect_grpc(router, admin::required_permission);
         let link = self.link_acceptor.clone();
         let grpc =
             http::Options { protocol: Protocol::Grpc, tls, link, ..http::Options::default() };
@@ -150,7 +150,7 @@ impl CoreProcess {
         let alertmanagers = &process.config().rules.alertmanagers;
         let mut setup = QueryApi::new(process, self.query_workers.clone(), alertmanagers);
         setup.options.targets = Arc::new(move || probes.report());
-        let api = setup.of(self.core.handle(), Some((*process.folder().disk).clone()), edges);
+        let api = setup.build(self.core.handle(), Some((*process.folder().disk).clone()), edges);
         let metrics = api.metrics().clone();
         self.process.registry().add(&[], move || metrics.collect());
         let budgets = api.budgets();

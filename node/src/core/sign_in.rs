@@ -9,15 +9,16 @@ use tributary_raft::Cluster;
 
 use crate::process::Process;
 
-/// Returns `None` unless the configuration names a provider.
+/// Starts single sign-on, and lets the ports accept its users. Returns `None` unless the
+/// configuration names an OpenID provider.
 pub(super) fn start(process: &mut Process, cluster: &Cluster) -> Result<Option<Arc<SignIn>>> {
     let oidc = process.config().oidc.clone();
     if oidc.issuer.is_empty() {
         return Ok(None);
     }
     let endpoints = process.endpoints();
-    let identity =
-        endpoints.identity().filter(|_| endpoints.protection().keys == KeyPolicy::Required);
+    let requires_credentials = endpoints.protection().keys == KeyPolicy::Required;
+    let identity = if requires_credentials { endpoints.identity() } else { None };
     let identity = identity.context(
         "oidc needs ports that require credentials: set listen.require_api_keys to always, or leave it at auto and add --listen 0.0.0.0",
     )?;

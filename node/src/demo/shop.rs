@@ -24,10 +24,18 @@ struct Operation {
     calls: &'static [usize],
 }
 
-/// The operations that visits begin with, with the weight of each.
+/// How a call has ended.
+#[derive(Clone, Copy)]
+struct CallOutcome {
+    duration_ns: u64,
+    failed: bool,
+}
+
+/// The operations that visits begin with, as indexes into `OPERATIONS`, with the weight of each.
 const ENTRIES: [(usize, u32); 4] = [(0, 10), (1, 5), (2, 2), (14, 2)];
 
-/// An operation calls only later ones in this list, so that calls do not form cycles.
+/// The operations of all services. Each calls only later ones in this list, so that calls do not
+/// form cycles.
 const OPERATIONS: [Operation; 19] = [
     op("frontend", "GET /product", 3.0, 0.0001, &[13, 3, 4]),
     op("frontend", "POST /cart", 4.0, 0.0002, &[5]),
@@ -62,16 +70,18 @@ const fn op(
 
 /// One in this many calls takes twenty times as long.
 const SLOW_ONE_IN: u32 = 1000;
-/// The operation that the new version breaks, how much longer it then takes, and how often it
-/// fails.
+/// The operation that the new version of `payment` breaks.
 const BROKEN: &str = "Payment/Charge";
+/// The factor by which the broken operation is slower.
 const BROKEN_SLOWER: f64 = 8.0;
+/// The fraction of the broken operation's calls that fail.
 const BROKEN_ERROR_RATIO: f64 = 0.2;
-/// The service of which only every second span is sent, and the trace state that says so.
+/// The service of which only every second span is sent.
 const SAMPLED: &str = "catalog";
+/// The trace state which says that one in two spans is sampled.
 const ONE_IN_TWO: &str = "ot=th:8";
 const PODS: u32 = 2;
-/// Longer responses of a model are truncated.
+/// The number of tokens at which the response of a model is truncated.
 const MAX_OUTPUT_TOKENS: i64 = 1024;
 /// The time that a call between two services spends in the network.
 const NETWORK_NS: u64 = 300_000;
@@ -106,8 +116,7 @@ impl Shop {
         spans
     }
 
-    /// Adds the spans of the operation and of all that it calls. Returns its duration, and whether
-    /// it has failed.
+    /// Adds the spans of the operation, and of all that it calls, to `spans`.
     fn call(
         &mut self,
         operation: usize,
@@ -115,7 +124,7 @@ impl Shop {
         parent: &[u8],
         end_ns: u64,
         spans: &mut Vec<ResourceSpans>,
-    ) -> (u64, bool) {
+    ) -> CallOutcome {
         let operation = &OPERATIONS[operation];
         let id: [u8; 8] = self.random.r#gen();
         let is_new = operation.service == "payment" && end_ns >= self.incident_ns;
@@ -133,7 +142,7 @@ impl Shop {
                     parent: &[u8],
                     name: &str,
                     end_ns: u64,
-                    (duration_ns, failed): (u64, bool)| Span {
+                    CallOutcome { duration_ns, failed }: CallOutcome| Span {
             trace_state: if is_sampled { ONE_IN_TWO } else { "" }.into(),
             trace_id: trace.to_vec(),
             span_id: id.to_vec(),
@@ -155,51 +164,46 @@ impl Shop {
             let call_id = if is_remote { self.random.r#gen() } else { id };
             let mut outcome = self.call(called, trace, &call_id, call_end_ns, spans);
             if is_remote {
-                outcome.0 += NETWORK_NS;
+                outcome.duration_ns += NETWORK_NS;
                 let attributes =
-                    vec![text(("server.address", &format!("{}.shop.internal", callee.service)))];
+                    vec![text("server.address", &format!("{}.shop.internal", callee.service))];
                 own.push(Span {
                     kind: CLIENT,
                     attributes,
                     ..span(call_id, &id, callee.name, call_end_ns, outcome)
                 });
             }
-            duration_ns += outcome.0;
-            failed = failed || outcome.1;
+            duration_ns += outcome.duration_ns;
+            failed = failed || outcome.failed;
         }
         let (kind, attributes) = match operation.name.split_once(' ') {
             Some(("chat", model)) => (CLIENT, self.call_to_model(model, duration_ns, failed)),
-            Some(("SELECT", _)) => (
-                CLIENT,
-                [("db.system.name", "postgresql"), ("db.namespace", "shop")].map(text).into(),
-            ),
+            Some(("SELECT", _)) => {
+                (CLIENT, vec![text("db.system.name", "postgresql"), text("db.namespace", "shop")])
+            }
             _ if operation.name == BACKGROUND_JOB || operation.name == FRAUD_CHECK => {
                 (INTERNAL, Vec::new())
             }
             _ => (SERVER, Vec::new()),
         };
-        own.push(Span {
-            kind,
-            attributes,
-            ..span(id, parent, operation.name, end_ns, (duration_ns, failed))
-        });
+        let outcome = CallOutcome { duration_ns, failed };
+        own.push(Span { kind, attributes, ..span(id, parent, operation.name, end_ns, outcome) });
         if is_kept {
             spans.push(service_spans(operation.service, version, pod, own));
         }
-        (duration_ns, failed)
+        outcome
     }
 
     /// The attributes of a call to a language model, which writes about 100 tokens per second. Its
     /// failures are rate limits.
     fn call_to_model(&mut self, model: &str, duration_ns: u64, failed: bool) -> Vec<KeyValue> {
-        let texts = [
-            ("gen_ai.operation.name", "chat"),
-            ("gen_ai.provider.name", "demo"),
-            ("gen_ai.request.model", model),
+        let mut attributes = vec![
+            text("gen_ai.operation.name", "chat"),
+            text("gen_ai.provider.name", "demo"),
+            text("gen_ai.request.model", model),
         ];
-        let mut attributes = Vec::from(texts.map(text));
         if failed {
-            attributes.push(text(("error.type", "RateLimitError")));
+            attributes.push(text("error.type", "RateLimitError"));
             return attributes;
         }
         let wanted_output = duration_ns as f64 / 1e9 * self.random.gen_range(70.0..130.0);
@@ -215,7 +219,7 @@ impl Shop {
         }));
         let finish_reason = if output == MAX_OUTPUT_TOKENS { "length" } else { "stop" };
         let first_token = Value::DoubleValue(duration_ns as f64 / 1e9 / 5.0);
-        attributes.push(text(("gen_ai.response.finish_reasons", finish_reason)));
+        attributes.push(text("gen_ai.response.finish_reasons", finish_reason));
         attributes.push(attribute("gen_ai.response.time_to_first_chunk", first_token));
         attributes
     }
@@ -239,16 +243,17 @@ fn attribute(key: &str, value: Value) -> KeyValue {
     }
 }
 
-fn text((key, value): (&str, &str)) -> KeyValue {
+fn text(key: &str, value: &str) -> KeyValue {
     attribute(key, Value::StringValue(value.into()))
 }
 
 fn service_spans(service: &str, version: &str, pod: u32, spans: Vec<Span>) -> ResourceSpans {
     let pod = format!("{service}-{}-{pod}", version.replace('.', ""));
-    let attributes =
-        [("service.name", service), ("service.version", version), ("k8s.pod.name", &pod)]
-            .map(text)
-            .into();
+    let attributes = vec![
+        text("service.name", service),
+        text("service.version", version),
+        text("k8s.pod.name", &pod),
+    ];
     let resource = Some(Resource { attributes, ..Resource::default() });
     let scope_spans = vec![ScopeSpans { spans, ..ScopeSpans::default() }];
     ResourceSpans { resource, scope_spans, ..ResourceSpans::default() }

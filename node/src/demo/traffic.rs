@@ -24,7 +24,7 @@ pub struct Traffic {
     client: TraceServiceClient<Channel>,
     clock: Arc<dyn Clock>,
     files: Arc<dyn Files>,
-    /// The file with the progress.
+    /// The path of the file in which `progress` is saved.
     path: String,
     progress: Progress,
     /// Times whose visits were missed. The latest are sent first, so that the web UI never shows a
@@ -43,17 +43,19 @@ struct Progress {
 }
 
 const VISIT_INTERVAL_MS: i64 = 250;
-/// The longest time whose visits are in one request.
+/// The longest period whose visits are sent in one request.
 const REQUEST_MS: i64 = 60_000;
 /// The length of the generated history. After a longer downtime, the traffic begins anew with
 /// another incident.
 const HISTORY_MS: i64 = 3_600_000;
 const INCIDENT_AGE_MS: i64 = 20 * 60_000;
-/// How much traffic is sent twice at most if the process is killed.
+/// How often the progress is saved. At most this much traffic is sent twice if the process is
+/// killed.
 const SAVE_EVERY_MS: i64 = 10_000;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Traffic {
+    /// Prepares the traffic of one region, and continues from the saved progress if there is any.
     /// `receiver` is an OTLP/gRPC port. Each region gets different visits from the same seed.
     pub async fn open(
         seed: u64,
@@ -137,7 +139,7 @@ impl Traffic {
         Ok(())
     }
 
-    /// If this fails, a later start sends some visits again.
+    /// Saves the progress. If this fails, a later start sends some visits again.
     async fn save(&self) {
         let text = serde_json::to_vec(&self.progress).expect("numbers can be encoded");
         let _ = self.files.replace(&self.path, text.into()).await;

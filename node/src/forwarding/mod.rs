@@ -46,7 +46,9 @@ pub(crate) async fn start(
             warn!("{}", undelivered.get_or_init(|| rest));
         }
     });
-    let [keeping, watched_sampler, observed_sampler] = [(); 3].map(|()| to_sampler.clone());
+    let keeping = to_sampler.clone();
+    let watched_sampler = to_sampler.clone();
+    let observed_sampler = to_sampler.clone();
     edge.keep_exemplar_traces(move |traces| keeping.keep_exemplars(traces));
     let watched = handle.clone();
     let is_invalid = Arc::default();
@@ -57,13 +59,14 @@ pub(crate) async fn start(
         );
     }
     process.health().watch("forwarding", move || {
-        let waiting = watched
-            .problems()
-            .into_iter()
-            .map(|(name, reason)| format!("data waits for the destination {name}: {reason}"));
-        let invalid = is_invalid.load(Ordering::Relaxed).then(|| INVALID.to_owned());
-        let sampling = watched_sampler.problems().into_iter().map(String::from);
-        let reasons = Vec::from_iter(waiting.chain(invalid).chain(sampling));
+        let mut reasons = Vec::new();
+        for (name, reason) in watched.problems() {
+            reasons.push(format!("data waits for the destination {name}: {reason}"));
+        }
+        if is_invalid.load(Ordering::Relaxed) {
+            reasons.push(INVALID.to_owned());
+        }
+        reasons.extend(watched_sampler.problems().into_iter().map(String::from));
         if reasons.is_empty() {
             ComponentHealth::Ok
         } else {

@@ -2,7 +2,7 @@
 //! when any of it changes.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,17 +20,20 @@ use crate::kafka;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 
-/// The destinations. Those for Kafka have their placeholders filled in, and the contents of their
-/// files for TLS. The others follow their files themselves.
+/// The configured destinations by name, in a form that can be compared to find changes. Those for
+/// Kafka have their placeholders filled in, and the contents of their files for TLS. The others
+/// follow their files themselves.
 #[derive(Clone, PartialEq)]
 pub(super) struct Settings(BTreeMap<String, (Destination, [Vec<u8>; 3])>);
 
 impl Settings {
     pub(super) fn read(destinations: &BTreeMap<String, Destination>) -> Result<Self> {
-        let read = |(name, destination): (&String, &Destination)| {
+        let mut settings = BTreeMap::new();
+        for (name, destination) in destinations {
             let mut destination = destination.clone();
             let Some(kafka) = &mut destination.kafka else {
-                return Ok((name.clone(), (destination, Default::default())));
+                settings.insert(name.clone(), (destination, Default::default()));
+                continue;
             };
             for text in destination.headers.values_mut().chain(kafka.secrets()) {
                 *text = fill_in(text).with_context(|| format!("the destination {name}"))?;
@@ -38,14 +41,15 @@ impl Settings {
             let ClientTls { ca_file, cert_file, key_file } = kafka.tls.clone().unwrap_or_default();
             let files =
                 [ca_file, cert_file, key_file].map(|file| std::fs::read(file).unwrap_or_default());
-            Ok((name.clone(), (destination, files)))
-        };
-        destinations.iter().map(read).collect::<Result<_>>().map(Settings)
+            settings.insert(name.clone(), (destination, files));
+        }
+        Ok(Settings(settings))
     }
 
     pub(super) fn destinations(&self) -> Result<Vec<tributary_forward::Destination>> {
-        let build = |(name, (config, _)): (&String, &(Destination, _))| {
-            Ok(tributary_forward::Destination {
+        let mut destinations = Vec::new();
+        for (name, (config, _)) in &self.0 {
+            destinations.push(tributary_forward::Destination {
                 name: name.clone(),
                 signals: config.signals.clone(),
                 tenants: config
@@ -65,13 +69,14 @@ impl Settings {
                 message_bytes: config.max_request_size().in_memory(),
                 concurrency: config.concurrency as usize,
                 exporter: exporter(config).with_context(|| format!("the destination {name}"))?,
-            })
-        };
-        self.0.iter().map(build).collect()
+            });
+        }
+        Ok(destinations)
     }
 
-    /// Never returns. While the file is invalid, the destinations stay as they are, and
-    /// `is_invalid` is set.
+    /// Reads the configuration file every second, for ever, and gives changed destinations to the
+    /// forwarder. While the file is invalid, the destinations stay as they are, and `is_invalid` is
+    /// set.
     pub(super) async fn follow(
         mut self,
         file: PathBuf,
@@ -82,24 +87,7 @@ impl Settings {
         let mut logged = None;
         loop {
             tokio::time::sleep(READ_EVERY).await;
-            let followed = (|| {
-                ensure!(
-                    std::fs::metadata(&file)?.len() > 0 || self.0.is_empty(),
-                    "the file is empty"
-                );
-                let latest = Settings::read(&Config::load(&file)?.destinations)?;
-                if latest != self {
-                    let destinations = latest.destinations()?;
-                    // A file that is being written may be valid, and lack its end.
-                    if earlier.as_ref() == Some(&latest) {
-                        forwarder.set_destinations(destinations, &latest.unchanged_since(&self));
-                        info!(names = ?latest.0.keys(), "the destinations have changed");
-                        self = latest.clone();
-                    }
-                }
-                earlier = Some(latest);
-                anyhow::Ok(())
-            })();
+            let followed = self.reload(&file, &forwarder, &mut earlier);
             let error = followed.err().map(|error| format!("{error:#}"));
             is_invalid.store(error.is_some(), Ordering::Relaxed);
             if error != logged
@@ -109,6 +97,29 @@ impl Settings {
             }
             logged = error;
         }
+    }
+
+    /// Reads the file once, and applies its destinations if they have changed and are the same as
+    /// in `earlier`, the previous reading.
+    fn reload(
+        &mut self,
+        file: &Path,
+        forwarder: &ForwardingHandle,
+        earlier: &mut Option<Settings>,
+    ) -> Result<()> {
+        ensure!(std::fs::metadata(file)?.len() > 0 || self.0.is_empty(), "the file is empty");
+        let latest = Settings::read(&Config::load(file)?.destinations)?;
+        if latest != *self {
+            let destinations = latest.destinations()?;
+            // A file that is being written may be valid, and lack its end.
+            if earlier.as_ref() == Some(&latest) {
+                forwarder.set_destinations(destinations, &latest.unchanged_since(self));
+                info!(names = ?latest.0.keys(), "the destinations have changed");
+                *self = latest.clone();
+            }
+        }
+        *earlier = Some(latest);
+        Ok(())
     }
 
     /// The names of the destinations that have the same settings and secrets in `earlier`.

@@ -7,7 +7,8 @@ use tokio::time::Instant;
 use tributary_admin_proto::ClusterHealth;
 use tributary_control::ClusterStatus;
 
-/// The port needs no credentials, so all its clients share one result for this long.
+/// How long the cluster's health is cached. The health port needs no credentials, so all its
+/// clients share one result.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 pub(super) struct ClusterCheck {

@@ -56,7 +56,8 @@ fn core_behind(metrics: &EdgeMetrics) -> Option<String> {
     })
 }
 
-/// Reported until the next start, so that operators see it later too.
+/// Describes the damage that was found in the journal at the last start, if any. It is reported
+/// until the next start, so that operators see it later too.
 fn journal_damaged(metrics: &EdgeMetrics) -> Option<String> {
     let records = metrics.journal_damaged_records.get();
     let bytes = metrics.journal_damaged_bytes.get();

@@ -128,7 +128,8 @@ impl Health {
         self.shared.cluster.get_or_init(|| ClusterCheck::new(status));
     }
 
-    /// Returns `None` on an edge, and on a core that is still starting.
+    /// Asks all cores for the health of the cluster. Returns `None` on an edge, and on a core that
+    /// is still starting.
     pub(super) async fn cluster_health(&self) -> Option<ClusterHealth> {
         Some(self.shared.cluster.get()?.health().await)
     }
@@ -154,7 +155,8 @@ impl Health {
     pub(super) fn check(&self) -> Vec<ComponentStatus> {
         let now_ms = self.now_ms();
         let mut components = self.shared.components.lock();
-        let check = |component: &mut WatchedComponent| {
+        let mut statuses = Vec::with_capacity(components.len());
+        for component in components.iter_mut() {
             let health = (component.check)();
             if health != component.health {
                 component.health = health.clone();
@@ -162,13 +164,13 @@ impl Health {
             }
             let name = component.name.clone();
             let since_ms = component.since_ms;
-            ComponentStatus { name, health, since_ms }
-        };
-        components.iter_mut().map(check).collect()
+            statuses.push(ComponentStatus { name, health, since_ms });
+        }
+        statuses
     }
 }
 
-/// A reason why the node is not ready. It holds until it is dropped.
+/// A guard that keeps the node from being ready, with a reason, until it is dropped.
 pub struct NotReady {
     health: Health,
     component: &'static str,

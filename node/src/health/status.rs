@@ -29,7 +29,8 @@ struct Status {
     status_time: String,
 }
 
-/// The fields of `/health`, and the components.
+/// The short response of `/health/status`: the fields of `/health`, and the status of each
+/// component.
 #[derive(Serialize)]
 pub(super) struct Brief {
     #[serde(flatten)]
@@ -47,7 +48,8 @@ pub(super) fn brief(health: &Health) -> Brief {
     Brief { available: available::report(health), healthy: whole.healthy, delivered, components }
 }
 
-/// The node's status is that of its first degraded component, if there is one.
+/// Builds the verbose response. The node's status is that of its first degraded component, if there
+/// is one.
 pub(super) fn report(health: &Health) -> Report {
     let components = health.check();
     let degraded = components.iter().find(|component| component.health != ComponentHealth::Ok);
@@ -56,14 +58,16 @@ pub(super) fn report(health: &Health) -> Report {
     } else if health.is_starting() {
         Status::new(false, "StatusStarting", None, health.since_ms())
     } else if let Some(component) = degraded {
-        Status::of(component)
+        Status::from_component(component)
     } else {
         let changes = components.iter().map(|component| component.since_ms);
         let changed = changes.chain([health.since_ms()]).max();
         Status::new(true, "StatusOK", None, changed.unwrap_or_default())
     };
-    let status = |component: &ComponentStatus| (component.name.clone(), Status::of(component));
-    let components = components.iter().map(status).collect();
+    let components = components
+        .iter()
+        .map(|component| (component.name.clone(), Status::from_component(component)))
+        .collect();
     Report { start_time: rfc3339::format(health.since_ms()), whole, components }
 }
 
@@ -72,7 +76,7 @@ impl Status {
         Status { healthy, status, error, status_time: rfc3339::format(time_ms) }
     }
 
-    fn of(component: &ComponentStatus) -> Self {
+    fn from_component(component: &ComponentStatus) -> Self {
         match &component.health {
             ComponentHealth::Ok => Status::new(true, "StatusOK", None, component.since_ms),
             // Recoverable: the component still works, and may recover without a restart.

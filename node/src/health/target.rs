@@ -3,7 +3,8 @@
 use super::registry::ComponentHealth;
 use crate::probe::{TargetHealth, TargetState};
 
-/// A target that was not probed yet counts as healthy, since the node has just opened its ports.
+/// The health of a probed target. One that was not probed yet counts as healthy, since the node has
+/// just opened its ports.
 pub fn target(target: &TargetState) -> ComponentHealth {
     match target.health {
         TargetHealth::Unknown | TargetHealth::Up => ComponentHealth::Ok,

@@ -8,7 +8,8 @@ use tributary_runtime::TaskGroup;
 use super::api::{self, ApiError, connect};
 use crate::health::Health;
 
-/// Returns the pods, if `kubernetes.attributes` is set. The node is not ready until it knows them.
+/// Starts to watch the pods and returns their table, if `kubernetes.attributes` is set. The node is
+/// not ready until it knows them.
 pub(crate) fn watch_pods(
     config: &tributary_config::Kubernetes,
     health: &Health,

@@ -26,8 +26,9 @@ use super::api::Installation;
 use crate::health::ComponentHealth;
 
 const READ_EVERY: Duration = Duration::from_secs(5);
-/// The prefixes of the names of declared API keys and rule files.
+/// The prefix of the names of declared API keys.
 const KEY_PREFIX: &str = "kubernetes.";
+/// The prefix of the names of declared rule files.
 const FILE_PREFIX: &str = "kubernetes/";
 
 #[derive(Default, PartialEq, Deserialize)]
@@ -36,7 +37,7 @@ struct Declarations {
     /// The fields of each tenant's file.
     tenants: BTreeMap<String, Option<serde_json::Map<String, serde_json::Value>>>,
     api_keys: BTreeMap<String, DeclaredKey>,
-    /// The texts of files, by tenant and name.
+    /// The texts of the rule files, by tenant and file name.
     rules: BTreeMap<String, BTreeMap<String, String>>,
     slos: BTreeMap<String, String>,
 }
@@ -111,12 +112,15 @@ impl Declarer {
         Ok(Fingerprint::of(&*value))
     }
 
-    /// Returns the problems. One faulty part does not keep the others from being applied.
+    /// Applies all declarations, and returns the problems. One faulty part does not keep the others
+    /// from being applied.
     async fn apply(&self, declared: &Declarations) -> Vec<String> {
         let mut problems = Vec::new();
         let CoreHandle { control, rules, .. } = &self.core;
         let mut note = |part: String, result: Result<()>| {
-            problems.extend(result.err().map(|error| format!("{part}: {error:#}")));
+            if let Err(error) = result {
+                problems.push(format!("{part}: {error:#}"));
+            }
         };
         for KeyInfo { name, .. } in control.api_keys.list() {
             if name.strip_prefix(KEY_PREFIX).is_some_and(|own| !declared.api_keys.contains_key(own))

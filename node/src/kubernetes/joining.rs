@@ -32,7 +32,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const LOG_EVERY: Duration = Duration::from_secs(30);
 /// The interval at which a core checks whether the ConfigMap has been deleted.
 const PUBLISH_EVERY: Duration = Duration::from_secs(10);
-/// How many requests a core has open at the Kubernetes API to review tokens. Anyone can cause them.
+/// The maximum number of token reviews that a core has open at the Kubernetes API. Anyone can cause
+/// them.
 const MAX_REVIEWS: usize = 4;
 const NOT_ACCEPTED: &str = "Kubernetes does not confirm the token: it needs the audience 'tributary', and has to be of this installation's service account for the node's role";
 
@@ -165,7 +166,7 @@ impl PodJoins {
         } else {
             (PeerName::Edge(pod.name), String::new(), self.edge_hosts.clone())
         };
-        let scope = self.edge_scope.clone().filter(|_| !pod.is_core);
+        let scope = if pod.is_core { None } else { self.edge_scope.clone() };
         control
             .registrations
             .join_vouched(request, name, location, hosts, scope)

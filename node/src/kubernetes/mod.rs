@@ -19,7 +19,10 @@ use self::api::{ApiError, Installation};
 pub(crate) fn installation(
     config: &tributary_config::Kubernetes,
 ) -> Result<Option<Installation>, ApiError> {
-    (!config.name.is_empty()).then(|| Installation::connect(&config.name)).transpose()
+    if config.name.is_empty() {
+        return Ok(None);
+    }
+    Installation::connect(&config.name).map(Some)
 }
 
 #[cfg(test)]

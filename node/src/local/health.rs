@@ -39,27 +39,31 @@ pub async fn run(HealthArgs { strict, allow_losses, delivered, node }: HealthArg
     }
     ensure!(!delivered || status["delivered"] != false, "no data of this edge has arrived yet");
     let components = status["components"].as_object().into_iter().flatten();
-    let problems = components
-        .filter_map(|(name, component)| Some(format!("{name}: {}", component["error"].as_str()?)));
-    let mut problems = Vec::from_iter(problems);
+    let mut problems = Vec::new();
+    for (name, component) in components {
+        if let Some(error) = component["error"].as_str() {
+            problems.push(format!("{name}: {error}"));
+        }
+    }
     // The node asks the other cores for this, and runs even if they are slow.
     let cluster = get(address, "/health/cluster").await.unwrap_or_else(|_| {
         problems.push("the health of the cluster is unknown: see 'tributary ctl status'".into());
         Value::Null
     });
     let sentences = cluster["problems"].as_array().into_iter().flatten();
-    let of_cluster = Vec::from_iter(sentences.filter_map(Value::as_str)).join(" ");
+    let cluster_problems = sentences.filter_map(Value::as_str).collect::<Vec<_>>().join(" ");
     let is_tolerated = allow_losses && problems.is_empty() && cluster["accepts_writes"] == true;
     if cluster["level"] == "unhealthy" {
-        problems
-            .push(format!("the cluster is unhealthy. {of_cluster} See 'tributary ctl status'."));
+        problems.push(format!(
+            "the cluster is unhealthy. {cluster_problems} See 'tributary ctl status'."
+        ));
     }
     let problems = problems.join("; ");
     if !problems.is_empty() {
         ensure!(!strict || is_tolerated, problems);
         println!("The node is running, but has problems: {problems}");
     } else if cluster["level"] == "degraded" {
-        println!("The node is running, but its cluster is degraded. {of_cluster}");
+        println!("The node is running, but its cluster is degraded. {cluster_problems}");
     } else {
         println!("The node is healthy.");
     }

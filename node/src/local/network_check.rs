@@ -30,7 +30,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// responds to it with the list of its versions (RFC 9000, section 6).
 const PROBE_HEADER: [u8; 7] = [0xc0, 0x0a, 0x0a, 0x0a, 0x0a, 0, 0];
 
-/// The results for one address, in the order of the steps.
+/// The results of the checks of one address, in the order of their steps.
 struct Findings {
     title: String,
     steps: Vec<(&'static str, Result<String, String>)>,
@@ -40,7 +40,7 @@ struct Findings {
 
 struct Check {
     ca: TrustedCas,
-    /// It is `None` before the edge has joined.
+    /// The edge's identity on the link. It is `None` before the edge has joined.
     identity: Option<Identity>,
 }
 
@@ -75,8 +75,10 @@ pub async fn run(options: Options) -> Result<()> {
         join_all(addresses.tcp.iter().map(|address| check.admin_port(address))),
         join_all(addresses.quic.iter().map(|address| check.link_port(address))),
     );
-    over_tcp.iter().chain(&over_udp).for_each(|findings| println!("{findings}"));
-    let works = |all: &[Findings]| all.iter().any(|findings| findings.is_usable);
+    for findings in over_tcp.iter().chain(&over_udp) {
+        println!("{findings}");
+    }
+    let works = |results: &[Findings]| results.iter().any(|findings| findings.is_usable);
     ensure!(
         works(&over_tcp),
         "this edge cannot join or renew its certificate, for the reasons after FAILED above. It needs outbound TCP to one of {}, or to another admin port that you give with --join",
@@ -107,7 +109,7 @@ pub async fn run(options: Options) -> Result<()> {
 
 impl Check {
     async fn admin_port(&self, address: &str) -> Findings {
-        let mut findings = Findings::of(format!("{address}, the admin port (TCP)"));
+        let mut findings = Findings::new(format!("{address}, the admin port (TCP)"));
         let offset_ms = match SystemNetwork::from_env().proxy_for(address) {
             Some(proxy) => self.through_proxy(&proxy, address, &mut findings).await,
             None => {
@@ -120,15 +122,20 @@ impl Check {
         let Some(offset_ms) = offset_ms else { return findings };
         let difference = format!("it differs from the core's by {} s", offset_ms / 1000);
         findings.is_usable = offset_ms.unsigned_abs() <= MAX_CLOCK_OFFSET_MS;
-        let advice = format!("{difference}: switch time synchronisation on");
-        findings.steps.push(("clock", findings.is_usable.then_some(difference).ok_or(advice)));
+        let outcome = if findings.is_usable {
+            Ok(difference)
+        } else {
+            Err(format!("{difference}: switch time synchronisation on"))
+        };
+        findings.steps.push(("clock", outcome));
         let route = Addresses { quic: Vec::new(), tcp: vec![address.into()] };
         // The port serves renewals even if it refuses the edge's present certificate.
         self.connect_link(route, &mut findings).await;
         findings
     }
 
-    /// Like the edge, it tries a direct connection if the proxy fails. That is only shown if it works.
+    /// Checks the core through a proxy, and returns the clock offset. Like the edge, it tries a
+    /// direct connection if the proxy fails. That attempt is only shown if it works.
     async fn through_proxy(
         &self,
         proxy: &Proxy,
@@ -140,7 +147,7 @@ impl Check {
         if let Some(offset_ms) = self.verify_core(tunnel, findings).await {
             return Some(offset_ms);
         }
-        let mut direct = Findings::of(String::new());
+        let mut direct = Findings::new(String::new());
         let offset_ms = self.directly(address, &mut direct).await?;
         findings.steps.extend(direct.steps);
         Some(offset_ms)
@@ -153,7 +160,9 @@ impl Check {
         self.verify_core(stream, findings).await
     }
 
-    /// Returns how far this machine's clock is ahead of the core's, as the two methods above do.
+    /// Verifies the core's certificate over `stream`, and returns how far this machine's clock is
+    /// ahead of the core's, in milliseconds. Returns `None` without a stream, or if the check
+    /// fails.
     async fn verify_core(&self, stream: Option<TcpStream>, findings: &mut Findings) -> Option<i64> {
         let describe = |_: &_| "the core has one from the cluster's CA".into();
         findings.note("certificate", in_time(self.clock_offset_ms(stream?)).await, describe)
@@ -174,7 +183,7 @@ impl Check {
     }
 
     async fn link_port(&self, address: &str) -> Findings {
-        let mut findings = Findings::of(format!("{address}, the link (UDP)"));
+        let mut findings = Findings::new(format!("{address}, the link (UDP)"));
         let Some(core) = findings.resolve(address).await else { return findings };
         let probes = join_all(PROBE_BYTES.map(|bytes| probe(core, bytes))).await;
         let round_trip = probes.iter().flatten().min().ok_or(
@@ -235,7 +244,7 @@ async fn in_time<T>(step: impl Future<Output = Result<T>>) -> Result<T> {
 }
 
 impl Findings {
-    fn of(title: String) -> Self {
+    fn new(title: String) -> Self {
         Findings { title, steps: Vec::new(), is_usable: false }
     }
 
@@ -263,9 +272,12 @@ impl Findings {
 impl Display for Findings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.title)?;
-        self.steps.iter().try_for_each(|(step, outcome)| match outcome {
-            Ok(text) => writeln!(f, "  {step:<12} ok      {text}"),
-            Err(text) => writeln!(f, "  {step:<12} FAILED  {text}"),
-        })
+        for (step, outcome) in &self.steps {
+            match outcome {
+                Ok(text) => writeln!(f, "  {step:<12} ok      {text}")?,
+                Err(text) => writeln!(f, "  {step:<12} FAILED  {text}")?,
+            }
+        }
+        Ok(())
     }
 }

@@ -18,14 +18,15 @@ use super::options::Options;
 use super::target::{Target, TargetHealth, TargetState};
 use crate::self_metrics::Registry;
 
-/// If there are more gauges with the label `tenant`, a round that has stored them is followed by
-/// [`BRIEF_ROUNDS`] that leave them out.
+/// The number of gauges with the label `tenant` above which they are not stored in every round.
 const MANY_TENANT_GAUGES: usize = 1000;
+/// The number of rounds that omit the gauges of tenants, if there are many, after a round that has
+/// stored them.
 const BRIEF_ROUNDS: u8 = 2;
 
 pub struct Prober {
     options: Options,
-    /// The first target is the node's own metrics endpoint.
+    /// The targets to probe. The first is the node's own metrics endpoint.
     targets: Vec<Target>,
     registry: Registry,
     edge: EdgeHandle,
@@ -36,7 +37,7 @@ pub struct Prober {
     failing: bool,
     /// The last day on which the metrics' metadata was stored. Days are counted from 1970.
     metadata_day: Option<i64>,
-    /// The number of rounds that still leave out many gauges of tenants.
+    /// The number of remaining rounds that omit the gauges of tenants, if there are many.
     brief_rounds: u8,
 }
 
@@ -77,7 +78,8 @@ impl Handle {
 }
 
 impl Prober {
-    /// `own` is the endpoint with the metrics of `registry`. Samples are stored through `edge`.
+    /// Creates a prober and its handle. `own` is the endpoint with the metrics of `registry`.
+    /// Samples are stored through `edge`.
     pub fn new(
         options: Options,
         own: Target,
@@ -148,7 +150,7 @@ impl Prober {
         }
     }
 
-    /// Returns whether the samples were stored.
+    /// Stores samples through the edge, and returns whether that has succeeded in time.
     async fn store(&mut self, samples: Vec<Sample>) -> bool {
         let count = samples.len() as u64;
         let stored =
@@ -225,7 +227,7 @@ fn samples(
         if is_brief && are_many {
             metrics.retain(|metric| !is_tenant_gauge(metric));
         }
-        let stored = metrics.iter().flat_map(|metric| samples_of(metric, &own.target.labels));
+        let stored = metrics.iter().flat_map(|metric| labelled_samples(metric, &own.target.labels));
         samples.extend(stored.map(|(labels, value)| Sample { labels, time_ms, value }));
     }
     samples
@@ -251,7 +253,7 @@ fn metadata(registry: &Registry) -> impl Iterator<Item = Metadata> {
 }
 
 /// The samples of a metric, with the labels of the target.
-fn samples_of(metric: &Metric, target: &Labels) -> impl Iterator<Item = (Labels, f64)> {
+fn labelled_samples(metric: &Metric, target: &Labels) -> impl Iterator<Item = (Labels, f64)> {
     metric.samples().into_iter().map(|sample| {
         let mut series = with_name(target, &sample.name);
         let labels = metric.labels.iter().map(|(name, value)| (*name, value));

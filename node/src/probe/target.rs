@@ -72,7 +72,8 @@ impl Target {
         self.labels.get("job").unwrap_or_default()
     }
 
-    /// Succeeds if the response has a status of 2xx. The caller must set a timeout.
+    /// Sends one probe, which succeeds if the response has a status of 2xx. The caller must set a
+    /// timeout.
     pub(super) async fn probe(&self) -> Result<()> {
         let explain = |error: reqwest::Error| {
             if error.is_connect() {
@@ -88,8 +89,8 @@ impl Target {
         Ok(())
     }
 
-    /// Each request has a client of its own, so that it also checks that the port accepts
-    /// connections.
+    /// Builds the request of a probe. Each request has a client of its own, so that it also checks
+    /// that the port accepts connections.
     fn request(&self) -> Result<RequestBuilder> {
         let (builder, url) = match self.tls.as_ref().and_then(|certificates| certificates.ca()) {
             // A port presents the certificate of the cluster's CA only for this name.

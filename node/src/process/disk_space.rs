@@ -31,12 +31,14 @@ const RESERVE_FILE: &str = "RESERVE";
 pub(super) struct DiskMeter {
     folder: PathBuf,
     is_core: bool,
-    /// Whether the edges of a core have to leave the rest of the disk to its shards.
+    /// True while a core's disk is full, so that its edges have to leave the remaining space to its
+    /// shards.
     pub(super) is_full: Arc<AtomicBool>,
 }
 
 impl DiskMeter {
-    /// On a full disk, this frees the reserve for the writes of the start.
+    /// Creates the meter of a core, and measures at once. On a full disk, this frees the reserve
+    /// for the writes of the start.
     pub(super) fn for_core(folder: PathBuf) -> Self {
         let meter = DiskMeter { folder, is_core: true, is_full: Arc::default() };
         meter.update();
@@ -85,7 +87,8 @@ impl DiskMeter {
         Some(space)
     }
 
-    /// Returns `None` for a disk that does not work, which the store and the journal report.
+    /// Reads the size and the free space of the disk. Returns `None` for a disk that does not work,
+    /// which the store and the journal report.
     fn measure(&self) -> Option<DiskSpace> {
         let disk = statvfs(&self.folder).ok()?;
         let reserve = fs::metadata(self.folder.join(RESERVE_FILE));

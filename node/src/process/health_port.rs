@@ -9,7 +9,8 @@ use tributary_runtime::{SystemClock, TaskGroup};
 use super::ports::{Ports, listen};
 use crate::health::{self, Health};
 
-/// The port closes when this is dropped.
+/// The server of the health port, with the health that it reports. The port closes when this is
+/// dropped.
 pub(crate) struct HealthPort {
     pub(crate) health: Health,
     server: TaskGroup,

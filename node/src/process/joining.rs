@@ -20,12 +20,13 @@ const TOKEN_VARIABLE: &str = "TRIBUTARY_TOKEN";
 /// The longest name that a node takes from its machine. It leaves space for a suffix.
 const MAX_HOST_NAME_BYTES: usize = 48;
 
-/// A node that has already joined needs none of these options.
+/// The options with which a node bootstraps or joins a cluster at its first start. A node that has
+/// already joined needs none of them.
 #[derive(Clone, Debug, Default)]
 pub struct Joining {
     /// Whether a core bootstraps a cluster.
     pub init: bool,
-    /// The admin ports of cores.
+    /// The addresses of the cores' admin ports through which the node joins.
     pub join: Vec<String>,
     pub token_file: Option<PathBuf>,
     /// The name that the node would like, instead of that of its machine.

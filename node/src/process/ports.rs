@@ -18,7 +18,7 @@ pub(crate) struct Ports {
     pub(crate) self_metrics: ListenAddress,
     pub(crate) span_metrics: ListenAddress,
     pub(crate) health: ListenAddress,
-    /// UDP, for other nodes.
+    /// The UDP port of the link, for other nodes.
     pub(crate) link: ListenAddress,
     pub(crate) admin: ListenAddress,
     pub(crate) admin_extra: Option<ListenAddress>,
@@ -49,9 +49,11 @@ impl Ports {
             health: port(&listen.health, 13133)?,
             link: port(&listen.link, 7443)?,
             admin: port(&listen.admin, 7444)?,
-            admin_extra: (!listen.admin_extra.is_empty())
-                .then(|| port(&listen.admin_extra, 0))
-                .transpose()?,
+            admin_extra: if listen.admin_extra.is_empty() {
+                None
+            } else {
+                Some(port(&listen.admin_extra, 0)?)
+            },
         })
     }
 

@@ -45,8 +45,8 @@ impl Protection {
         }
     }
 
-    /// No proxy stands in front of the admin port, since new nodes have to reach it. They always
-    /// speak TLS.
+    /// The protection of the admin port. It never trusts a proxy to check API keys, since new nodes
+    /// have to reach it directly. It always offers TLS, which new nodes speak.
     pub(crate) fn for_admin_port(
         listen: &Listen,
         is_exposed: bool,
@@ -60,7 +60,8 @@ impl Protection {
         Protection { keys: keys(listen, is_exposed), tls }
     }
 
-    /// Also accepts the certificates that `listen.client_certificates` describes.
+    /// Makes the ports also accept the client certificates that `listen.client_certificates`
+    /// describes.
     pub(crate) fn with_client_certificates(mut self, listen: &Listen) -> Result<Self> {
         let file = &listen.client_certificates.ca_file;
         if file.is_empty() {
@@ -152,7 +153,7 @@ mod tests {
     #[test]
     fn one_port_beyond_loopback_protects_all_and_each_field_switches_off_only_its_own() {
         use KeyPolicy::{Ignored, Optional, Required};
-        for (section, of_clients, of_admin) in [
+        for (section, for_clients, for_admin) in [
             ("{}", (Optional, false), (Optional, false)),
             ("{ health: '0.0.0.0:13133' }", (Optional, false), (Optional, false)),
             ("{ require_api_keys: always }", (Required, false), (Required, false)),
@@ -164,9 +165,9 @@ mod tests {
                 Config::parse("test".as_ref(), &format!("listen: {section}")).unwrap().listen;
             let is_exposed = Ports::new(&listen, 0).unwrap().is_exposed();
             let found = [Protection::for_clients, Protection::for_admin_port]
-                .map(|of| of(&listen, is_exposed, Arc::default()))
+                .map(|protect| protect(&listen, is_exposed, Arc::default()))
                 .map(|protection| (protection.keys, protection.has_tls()));
-            assert_eq!(found, [of_clients, of_admin], "{section}");
+            assert_eq!(found, [for_clients, for_admin], "{section}");
         }
     }
 }

@@ -48,7 +48,8 @@ pub(crate) struct Process {
     health: Health,
     edges: LocalEdges,
     stages: Stages,
-    /// The edges that are opened from now on also give their batches to this queue.
+    /// The queue of the local copy, if there is one. The edges that are opened after it is set also
+    /// give their batches to it.
     pub(crate) copy_queue: Option<Arc<CopyQueue>>,
 }
 
@@ -232,7 +233,7 @@ impl Process {
         self.stages.input.spawn(name, |shutdown| http::serve(listeners, router, options, shutdown));
     }
 
-    /// Lets users in at the ports that are served from now on.
+    /// Makes the ports that are served from now on accept the users whom `users` authenticates.
     pub(crate) fn accept_users(&mut self, users: Arc<dyn http::Authenticator>) {
         self.endpoints.guard.users = Some(users);
     }

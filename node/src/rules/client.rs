@@ -21,8 +21,8 @@ use tributary_rules::{AlertmanagerClient, AlertmanagerTarget};
 use tributary_runtime::{Cause, Outcome};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The one address of an Alertmanager behind a proxy, which resolves the name itself, and that of a
-/// webhook, which has to get each alert only once.
+/// The placeholder address of a target whose name is not resolved here: an Alertmanager behind a
+/// proxy, which resolves the name itself, or a webhook, which has to get each alert only once.
 const BEHIND_PROXY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 struct Client {
@@ -65,8 +65,8 @@ fn target(config: &Alertmanager, url: &str, is_webhook: bool) -> Result<Alertman
 
 #[async_trait]
 impl AlertmanagerClient for Client {
-    /// The addresses of the name: those of IPv4, if it has any, since a machine with both kinds
-    /// would get each alert twice.
+    /// Resolves the Alertmanager's host name. Returns only the IPv4 addresses if there are any,
+    /// since a machine with both kinds would get each alert twice.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         if self.is_webhook || !self.config.proxy_url.is_empty() {
             return Ok(vec![BEHIND_PROXY]);
@@ -75,9 +75,11 @@ impl AlertmanagerClient for Client {
         let found = timeout(RESOLVE_TIMEOUT, lookup_host((self.host(), port)))
             .await
             .unwrap_or_else(|late| Err(late.into()));
-        let mut addresses = Vec::from_iter(found.map_err(|error| {
-            io::Error::other(format!("the name {} cannot be resolved: {error}", self.host()))
-        })?);
+        let mut addresses: Vec<_> = found
+            .map_err(|error| {
+                io::Error::other(format!("the name {} cannot be resolved: {error}", self.host()))
+            })?
+            .collect();
         if addresses.iter().any(SocketAddr::is_ipv4) {
             addresses.retain(SocketAddr::is_ipv4);
         }
@@ -109,7 +111,8 @@ impl AlertmanagerClient for Client {
 }
 
 impl Client {
-    /// A proxy from the environment is not used, because it would choose one of the addresses.
+    /// Returns the endpoint for one address of the Alertmanager, and creates it at its first use. A
+    /// proxy from the environment is not used, because it would choose one of the addresses.
     fn endpoint(&self, address: SocketAddr) -> Result<Arc<Endpoint>, SettingsError> {
         match self.endpoints.lock().entry(address) {
             Entry::Occupied(known) => Ok(known.get().clone()),

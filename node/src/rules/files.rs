@@ -21,7 +21,8 @@ pub(crate) struct ConfiguredFiles {
 }
 
 impl ConfiguredFiles {
-    /// After an error, the earlier rules stay.
+    /// Reads the rule files, and replaces the configured rules with them. After an error, the
+    /// earlier rules stay.
     pub(crate) async fn load(&self) -> Result<()> {
         let files = read_matching(Path::new(""), &self.patterns)?;
         let count = files.len();

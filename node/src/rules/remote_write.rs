@@ -52,13 +52,13 @@ impl RemoteWriteClient for HttpTarget {
             ..Request::default()
         };
         match self.endpoint.send(request).await {
-            Ok(response) => outcome_of(&response, self.version, samples),
+            Ok(response) => classify_response(&response, self.version, samples),
             Err(failure) => failure,
         }
     }
 }
 
-fn outcome_of(response: &Response, version: Version, samples: u64) -> Outcome {
+fn classify_response(response: &Response, version: Version, samples: u64) -> Outcome {
     let written = written_samples(|name| response.header(name));
     match (response.outcome(), response.status.as_u16()) {
         (outcome @ Outcome::Unavailable { .. }, 200..=400) => outcome,
@@ -107,7 +107,7 @@ mod tests {
             headers.insert("x-prometheus-remote-write-samples-written", written.into());
         }
         let response = Response::new(status.try_into().unwrap(), headers, Bytes::new());
-        outcome_of(&response, version, 10)
+        classify_response(&response, version, 10)
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(super) struct MetricsPage {
     format: Format,
     lines: Lines,
     walk: GroupWalk,
-    /// Column families that were not started yet.
+    /// The metric families that were not started yet.
     families: vec::IntoIter<Family>,
     /// The current family.
     family: Option<Family>,

@@ -149,8 +149,8 @@ fn series(text: &str) -> BTreeMap<String, f64> {
     let mut families = BTreeSet::new();
     let mut family = "";
     for line in text.lines() {
-        if let Some(of) = line.strip_prefix("# TYPE ") {
-            family = of.split(' ').next().unwrap();
+        if let Some(declaration) = line.strip_prefix("# TYPE ") {
+            family = declaration.split(' ').next().unwrap();
             assert!(families.insert(family), "{family} is there twice");
         } else if !line.starts_with('#') {
             assert!(line.starts_with(family), "{line} is in the family {family}");
@@ -173,10 +173,11 @@ async fn each_family_has_all_groups_of_all_edges() {
     world.send(1, &names(700)).await;
     world.send(1, &names(1)).await;
     let series = series(&world.text().await);
-    let of = |name: &str| series.keys().filter(|key| key.starts_with(&format!("{name}{{"))).count();
+    let count_series =
+        |name: &str| series.keys().filter(|key| key.starts_with(&format!("{name}{{"))).count();
     let buckets = Config::default().layout.bounds_ns().len() + 1;
-    let found = ["_bucket", "_sum", "_count"].map(|part| of(&format!("{LATENCY}{part}")));
-    assert_eq!((of(CALLS), found), (2000, [2000 * buckets, 2000, 2000]));
+    let found = ["_bucket", "_sum", "_count"].map(|part| count_series(&format!("{LATENCY}{part}")));
+    assert_eq!((count_series(CALLS), found), (2000, [2000 * buckets, 2000, 2000]));
     let calls = |region: &str| {
         let labels =
             r#"span_kind="SPAN_KIND_UNSPECIFIED",span_name="op 0",status_code="STATUS_CODE_UNSET""#;
@@ -195,14 +196,14 @@ async fn group_in_two_edges_is_one_series_with_their_sum() {
     let series = series(&world.text().await);
     let calls: BTreeMap<_, _> = series.iter().filter(|(key, _)| key.starts_with(CALLS)).collect();
     assert_eq!(calls.len(), 602);
-    let of = |region: &str, name: &str| {
+    let calls_for = |region: &str, name: &str| {
         let region = format!("region=\"{region}\"");
         let name = format!("span_name=\"{name}\"");
         let found = calls.iter().find(|(key, _)| key.contains(&region) && key.contains(&name));
         **found.expect("is there").1
     };
-    assert_eq!((of("north", "op 0"), of("north", "op 1")), (3.0, 2.0));
-    assert_eq!((of("north", "op 600"), of("south", "op 0")), (1.0, 1.0));
+    assert_eq!((calls_for("north", "op 0"), calls_for("north", "op 1")), (3.0, 2.0));
+    assert_eq!((calls_for("north", "op 600"), calls_for("south", "op 0")), (1.0, 1.0));
 }
 
 #[tokio::test]

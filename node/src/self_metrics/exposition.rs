@@ -8,7 +8,8 @@ use tributary_model::{escape_help, escape_value};
 use tributary_query::json::Float;
 use tributary_runtime::Metric;
 
-/// Metrics are sorted by name, because the format requires all samples of a metric to be together.
+/// Formats metrics in the text format. They are sorted by name, because the format requires all
+/// samples of a metric to be together.
 pub(super) fn text(metrics: &[Metric]) -> String {
     let mut by_name: BTreeMap<&str, Vec<&Metric>> = BTreeMap::new();
     for metric in metrics {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! resident memory ─┬─ mapped files                 the program
-//!                  ├─ allocated by Rust ─────────┬─ the consumers in `OF_COMPONENTS`
+//!                  ├─ allocated by Rust ─────────┬─ the consumers in `HEAP_CONSUMERS`
 //!                  │                             └─ other
 //!                  ├─ allocated by C and C++ ────┬─ RocksDB's block cache and write buffers
 //!                  │                             └─ the native rest
@@ -27,7 +27,7 @@ metric_specs! {
 }
 
 /// The consumers of Rust's heap, each with the gauges in which its components report it.
-pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 10] = [
+pub(crate) const HEAP_CONSUMERS: [(&str, &[&str]); 10] = [
     ("queries", &["tributary_memory_queries_bytes"]),
     (
         "label_sets",
@@ -65,14 +65,15 @@ struct Readings {
     native: usize,
 }
 
-/// `components` are the metrics of all components of the process.
+/// Returns the metrics of memory by consumer, of the budgets and of the limits. `components` are
+/// the metrics of all components of the process.
 pub(crate) fn collect(components: &[Metric], budgets: &Budgets, disk: &RealDisk) -> Vec<Metric> {
     let limits = [
         ("total", budgets.total_bytes),
         ("hard", budgets.hard_limit_bytes),
         ("soft", budgets.soft_limit_bytes),
     ];
-    let mut of_consumers = vec![
+    let mut consumer_budgets = vec![
         ("queries", budgets.queries_bytes),
         ("label_sets", budgets.groups_bytes),
         ("requests", budgets.bodies_bytes),
@@ -87,11 +88,11 @@ pub(crate) fn collect(components: &[Metric], budgets: &Budgets, disk: &RealDisk)
         ("write_buffers", budgets.write_buffer_bytes),
     ];
     // An edge has no store and no queries.
-    of_consumers.retain(|(_, bytes)| *bytes > 0);
+    consumer_budgets.retain(|(_, bytes)| *bytes > 0);
     let in_use = Readings::take(disk).by_consumer(components);
     let mut metrics = Vec::new();
     for (spec, values) in
-        [(BYTES, in_use), (BUDGET_BYTES, of_consumers), (LIMIT_BYTES, limits.to_vec())]
+        [(BYTES, in_use), (BUDGET_BYTES, consumer_budgets), (LIMIT_BYTES, limits.to_vec())]
     {
         metrics.extend(values.into_iter().map(|(label, bytes)| spec.of(&[label], bytes as f64)));
     }
@@ -113,11 +114,12 @@ impl Readings {
         }
     }
 
-    /// The parts add up to the resident memory. They exceed it if much of what is allocated has not
-    /// been written to yet.
+    /// Divides the resident memory among its consumers. The parts add up to it, or exceed it if
+    /// much of what is allocated has not been written to yet.
     fn by_consumer(&self, components: &[Metric]) -> Vec<(&'static str, usize)> {
-        let mut parts =
-            OF_COMPONENTS.map(|(consumer, gauges)| (consumer, sum_of(components, gauges))).to_vec();
+        let mut parts = HEAP_CONSUMERS
+            .map(|(consumer, gauges)| (consumer, sum_gauges(components, gauges)))
+            .to_vec();
         let reported: usize = parts.iter().map(|(_, bytes)| bytes).sum();
         let c_heap = self.block_cache + self.write_buffers + self.native;
         let allocated = self.rust_heap.max(reported) + c_heap;
@@ -133,7 +135,7 @@ impl Readings {
     }
 }
 
-fn sum_of(metrics: &[Metric], gauges: &[&str]) -> usize {
+fn sum_gauges(metrics: &[Metric], gauges: &[&str]) -> usize {
     let bytes = metrics.iter().map(|metric| match metric.value {
         MetricValue::Gauge(bytes) if gauges.contains(&metric.name) => bytes as usize,
         _ => 0,
@@ -169,7 +171,7 @@ mod tests {
                 write_buffers: 10,
                 native: 60,
             };
-            let parts = BTreeMap::from_iter(readings.by_consumer(&components));
+            let parts: BTreeMap<_, _> = readings.by_consumer(&components).into_iter().collect();
             assert_eq!(parts.values().sum::<usize>(), 550);
             let found = ["label_sets", "head", "other", "allocator"].map(|name| parts[name]);
             assert_eq!(found, [16, 60, other, allocator]);

@@ -10,7 +10,7 @@ use tributary_runtime::{BudgetMetrics, Metric, NamedBudget};
 pub struct Registry {
     collectors: Arc<RwLock<Vec<Collector>>>,
     budgets: Arc<RwLock<Vec<Box<ListBudgets>>>>,
-    /// They run after all `collectors`.
+    /// The collectors whose metrics are computed from the others. They run after all `collectors`.
     summaries: Arc<RwLock<Vec<Collector>>>,
 }
 
@@ -34,7 +34,6 @@ impl Registry {
     ) {
         let labels = labels.iter().map(|&(name, value)| (name, value.to_owned())).collect();
         let collector = Collector { labels, collect: Box::new(move |_| collect()) };
-        // Ignore poisoning: the list is only extended, so a panic leaves it valid.
         self.collectors.write().push(collector);
     }
 

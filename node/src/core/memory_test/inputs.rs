@@ -54,7 +54,7 @@ async fn otlp_for_a_destination_that_edits_takes_no_more_memory_than_is_charged(
     tokio::spawn(tributary_http::serve(vec![listener], router, Default::default(), shutdown));
     // Profiles cannot be edited.
     let editable = Signal::ALL.into_iter().filter(|signal| *signal != Signal::Profiles);
-    let signals = Vec::from_iter(editable.map(Signal::name)).join(", ");
+    let signals = editable.map(Signal::name).collect::<Vec<_>>().join(", ");
     let added = "x".repeat(1500);
     let config = format!(
         "destinations:
@@ -120,7 +120,7 @@ impl<'a> Inputs<'a> {
         self.findings.assert_none();
     }
 
-    /// `build` gets a name that no other request has.
+    /// Measures the request that `build` makes. `build` gets a name that no other request has.
     async fn check(
         &mut self,
         name: &str,
@@ -137,9 +137,9 @@ impl<'a> Inputs<'a> {
             if !reply.is_success {
                 self.findings.add(format!("{name} is refused, so it tests little: {reply:?}"));
             }
-            let of_destination =
+            let destination_bytes =
                 forwarded.map_or(0, |forwarded| forwarded.bytes + DESTINATION_BYTES);
-            let extra_bytes = COPIES_OF_JOURNALED * journaled_bytes + of_destination;
+            let extra_bytes = COPIES_OF_JOURNALED * journaled_bytes + destination_bytes;
             let peaks =
                 peaks.with_kept_after(extra_bytes, async || self.node.await_delivery().await).await;
             if !self.findings.needs_repeat(name, peaks, extra_bytes) {

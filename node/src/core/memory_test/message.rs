@@ -55,7 +55,7 @@ impl Message {
         values: &[u8],
         encode: fn(u8) -> [u8; N],
     ) -> Self {
-        let bytes = Vec::from_iter(values.iter().copied().flat_map(encode));
+        let bytes: Vec<_> = values.iter().copied().flat_map(encode).collect();
         self.delimited(number, &bytes).member(name, &format!("{values:?}"))
     }
 

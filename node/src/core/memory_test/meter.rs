@@ -135,8 +135,8 @@ impl Findings {
 }
 
 fn uncharged_bytes() -> usize {
-    let of_bodies = RECEIVERS.get().map_or(0, |metrics| metrics.bodies.used.get() as usize);
-    allocated_bytes().saturating_sub(queries_bytes() + of_bodies)
+    let bodies_bytes = RECEIVERS.get().map_or(0, |metrics| metrics.bodies.used.get() as usize);
+    allocated_bytes().saturating_sub(queries_bytes() + bodies_bytes)
 }
 
 fn note_peaks() {

@@ -24,7 +24,7 @@ const QUERY_MEMORY_BYTES: usize = 16 * MIB;
 fn passed_in_child_process() -> bool {
     let thread = std::thread::current();
     let test = thread.name().expect("the thread has the name of its test");
-    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let arguments: Vec<_> = std::env::args().skip(1).collect();
     let filters = arguments.iter().filter(|argument| !argument.starts_with('-'));
     if filters.eq([test]) {
         return false;

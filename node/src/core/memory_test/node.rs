@@ -97,16 +97,16 @@ impl Node {
         core.serve(listeners).await.unwrap();
         let process = &mut core.process;
         let (health_port, health_at) = listen().await;
-        let of_health = health::routes(process.health().clone());
+        let health_routes = health::routes(process.health().clone());
         let scrape = Scrape::new(scrape::Options::default(), process.edges().scraped());
         let registry = process.registry().clone();
         let tables = [
             (self_metrics_at, self_metrics::routes(registry.clone()).table().to_vec()),
             (span_metrics_at, scrape::routes(scrape).table().to_vec()),
-            (health_at, of_health.table().to_vec()),
+            (health_at, health_routes.table().to_vec()),
             (api_at, core.api_table.clone()),
         ];
-        process.serve("the health port", health_port, of_health);
+        process.serve("the health port", health_port, health_routes);
         process.health().set_starting(false);
         let routes = tables
             .into_iter()
@@ -127,8 +127,8 @@ impl Node {
 
     /// The sum of the node's own metrics with this name.
     pub(super) fn metric(&self, name: &str) -> usize {
-        let all = self.registry.collect();
-        let samples = all.iter().filter(|metric| metric.name == name).flat_map(Metric::samples);
+        let metrics = self.registry.collect();
+        let samples = metrics.iter().filter(|metric| metric.name == name).flat_map(Metric::samples);
         samples.map(|sample| sample.value as usize).sum()
     }
 

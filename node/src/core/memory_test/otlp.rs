@@ -206,7 +206,7 @@ fn many_series(_: Signal, service: &str) -> Message {
 }
 
 fn classic_histograms(_: Signal, service: &str) -> Message {
-    let bounds = Vec::from_iter(1..200);
+    let bounds: Vec<_> = (1..200).collect();
     let points = (0..10).map(|index| {
         point(9, index)
             .fixed((4, "count"), 200)

@@ -31,29 +31,29 @@ pub(super) fn request(
 ) -> RequestBuilder {
     let (address, path) = url;
     let body = snap::raw::Encoder::new().compress_vec(&content.protobuf).unwrap();
-    let request = node.http1.post(format!("http://{address}{path}")).body(body);
-    version
-        .headers()
-        .into_iter()
-        .fold(request, |request, (name, value)| request.header(name, value))
+    let mut request = node.http1.post(format!("http://{address}{path}")).body(body);
+    for (name, value) in version.headers() {
+        request = request.header(name, value);
+    }
+    request
 }
 
 /// 2,000 series with labels of 1 KB, and an exemplar each.
 pub(super) fn many_series(name: &str) -> Message {
     let exemplar = sample_at(2, 3, 1.0).list((1, ""), [label("trace_id", &"a".repeat(100))]);
-    let all = (0..2000).map(|index| {
+    let timeseries = (0..2000).map(|index| {
         series(name, &format!("{index:-<1000}"))
             .child((2, ""), &sample_at(1, 2, 1.0))
             .child((3, ""), &exemplar)
     });
-    message().list((1, ""), all)
+    message().list((1, ""), timeseries)
 }
 
 /// Ten series whose value takes 300 characters in a response.
 pub(super) fn tiny_values(name: &str) -> Message {
-    let all = (0..10)
+    let timeseries = (0..10)
         .map(|index| series(name, &index.to_string()).child((2, ""), &sample_at(1, 2, 1e-300)));
-    message().list((1, ""), all)
+    message().list((1, ""), timeseries)
 }
 
 /// One series of histograms with 1,024 buckets, of which each differs from the one before.
@@ -88,11 +88,11 @@ fn shared_symbol(name: &str) -> Message {
     for symbol in names.into_iter().chain((0..45).map(|number| number.to_string())) {
         request = request.delimited(4, symbol.as_bytes());
     }
-    let all = (0..45 * 45_u16).map(|index| {
+    let timeseries = (0..45 * 45_u16).map(|index| {
         let references = [1, 2, 3, 7 + (index / 45) as u8, 4, 7 + (index % 45) as u8, 5, 6];
         message().delimited(1, &references).child((2, ""), &sample_at(1, 2, 1.0))
     });
-    request.list((5, ""), all)
+    request.list((5, ""), timeseries)
 }
 
 fn series(name: &str, id: &str) -> Message {

@@ -49,7 +49,7 @@ async fn every_route_takes_no_more_memory_than_is_charged_and_queries_stay_withi
         let mut findings = Findings::default();
         for &(address, route) in first.chain(last) {
             for case in cases(&route, now) {
-                check(node, (address, route), &case, &mut findings).await;
+                check(node, address, route, &case, &mut findings).await;
             }
         }
         findings.assert_none();
@@ -127,17 +127,18 @@ fn cases(route: &Route, now: u64) -> Vec<Case> {
 
 async fn check(
     node: &Node,
-    (address, route): (SocketAddr, Route),
+    address: SocketAddr,
+    route: Route,
     (parameters, expected): &Case,
     findings: &mut Findings,
 ) {
     let segment = if route.path.starts_with("/assets") { "editor.js" } else { "id" };
     let url = format!("http://{address}{}?{parameters}", route.path.replace("{name}", segment));
     let name = format!("{} {parameters:.100}", route.path);
-    let mut of_store = if route.path == SCRUB { SCRUB_PAGE_BYTES } else { 0 };
+    let mut store_bytes = if route.path == SCRUB { SCRUB_PAGE_BYTES } else { 0 };
     if route.path == CHECKPOINT {
         // The head has a limit of its own. A checkpoint builds its rows, its index and one batch.
-        of_store = 4 * node.metric("tributary_store_head_bytes");
+        store_bytes = 4 * node.metric("tributary_store_head_bytes");
         findings.forbid_repeat();
     }
     // The largest responses also pass through compression and the cache of shared responses.
@@ -155,8 +156,8 @@ async fn check(
             let checkpoints = node.metric(CHECKPOINTS);
             let (reply, peaks) = measure(send(request)).await;
             // The cache of the index has a limit of its own too.
-            let of_cache = node.metric(INDEX_CACHE).saturating_sub(cached_bytes);
-            let extra_bytes = of_store + of_cache;
+            let cache_growth_bytes = node.metric(INDEX_CACHE).saturating_sub(cached_bytes);
+            let extra_bytes = store_bytes + cache_growth_bytes;
             // On a busy machine, the head gets old enough for a checkpoint of its own accord.
             if ![CHECKPOINT, DELETE].contains(&route.path)
                 && peaks.exceeds_allowance(extra_bytes)

@@ -65,7 +65,7 @@ fn add_to_other_port(path: &mut Value, port: u16, route: &Route, schemas: &Respo
 
 fn operation(route: &Route, method: &str, schemas: &ResponseSchemas) -> Value {
     let words = route.path.split(|c: char| !c.is_ascii_alphanumeric());
-    let id = Vec::from_iter([method].into_iter().chain(words.filter(|word| !word.is_empty())));
+    let id: Vec<_> = [method].into_iter().chain(words.filter(|word| !word.is_empty())).collect();
     let mut operation = json!({
         "operationId": id.join("_"),
         "summary": route.summary,
@@ -81,9 +81,9 @@ fn operation(route: &Route, method: &str, schemas: &ResponseSchemas) -> Value {
 
 fn parameters(route: &Route) -> Vec<Value> {
     let names = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let mut parameters = Vec::from_iter(names.map(
+    let mut parameters: Vec<_> = names.map(
         |name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } }),
-    ));
+    ).collect();
     if !matches!(
         route.permission,
         None | Some(Permission::AnyKey | Permission::Observe | Permission::Operate)
