@@ -14,8 +14,8 @@ use tributary_link::tcp::{self, Alpn, SystemNetwork};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Makes one connection: with TLS if there is a `ca`, whose certificate the core must have. Errors
-/// say what is wrong.
+/// Connects to the admin port of a core. If there is a `ca`, it uses TLS, and the core must have a
+/// certificate from that CA.
 pub async fn connect(address: &str, ca: Option<TrustedCas>) -> Result<Channel> {
     if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
         bail!("{address:?} is not the address of an admin port, such as localhost:7444");

@@ -17,7 +17,8 @@ pub fn read_secret(file: Option<&Path>, variable: &str) -> Result<Option<String>
         }
         None => text = std::env::var(variable).unwrap_or_default(),
     }
-    Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))
+    let secret = text.trim();
+    Ok(if secret.is_empty() { None } else { Some(secret.to_owned()) })
 }
 
 /// Checks an API key that Tributary has not generated. Every edge has the hashes of the keys, from

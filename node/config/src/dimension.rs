@@ -28,14 +28,17 @@ pub(crate) enum Dimension {
     },
 }
 
-/// Returns the names, and moves the defaults and the globs into `rules`.
-pub(crate) fn split(all: Vec<Dimension>, rules: &mut SpanProcessing) -> Vec<String> {
+/// Returns the attribute names of a list of dimensions, and moves its defaults and globs into
+/// `rules`.
+pub(crate) fn split(dimensions: Vec<Dimension>, rules: &mut SpanProcessing) -> Vec<String> {
     let mut names = Vec::new();
-    for dimension in all {
+    for dimension in dimensions {
         match dimension {
             Dimension::Name(name) => names.push(name),
             Dimension::Named { name, default } => {
-                rules.dimension_defaults.extend(default.map(|value| (name.clone(), value)));
+                if let Some(value) = default {
+                    rules.dimension_defaults.insert(name.clone(), value);
+                }
                 names.push(name);
             }
             Dimension::Glob { glob } => rules.dimension_globs.push(glob),
@@ -44,7 +47,8 @@ pub(crate) fn split(all: Vec<Dimension>, rules: &mut SpanProcessing) -> Vec<Stri
     names
 }
 
-/// The reverse of [`split`].
+/// Builds the list of dimensions from the attribute names, and from the defaults and globs in
+/// `rules`. It is the reverse of [`split`].
 pub(crate) fn join(names: Vec<String>, rules: &SpanProcessing) -> Vec<Dimension> {
     let named = names.into_iter().map(|name| match rules.dimension_defaults.get(&name) {
         Some(value) => Dimension::Named { name, default: Some(value.clone()) },
@@ -54,13 +58,13 @@ pub(crate) fn join(names: Vec<String>, rules: &SpanProcessing) -> Vec<Dimension>
     named.chain(globs).collect()
 }
 
-pub(crate) fn check(all: &[Dimension], checks: &mut Checks) {
+pub(crate) fn check(dimensions: &[Dimension], checks: &mut Checks) {
     let text = |dimension: &Dimension| match dimension {
         Dimension::Name(name) | Dimension::Named { name, .. } => name.clone(),
         Dimension::Glob { glob } => glob.clone(),
     };
-    check_attributes("dimensions", &Vec::from_iter(all.iter().map(text)), checks);
-    for (at, dimension) in all.iter().enumerate() {
+    check_attributes("dimensions", &dimensions.iter().map(text).collect::<Vec<_>>(), checks);
+    for (at, dimension) in dimensions.iter().enumerate() {
         let field = format!("dimensions[{at}]");
         match dimension {
             Dimension::Glob { glob } if glob.contains(['[', '{', '\\']) => {

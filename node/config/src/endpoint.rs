@@ -99,15 +99,16 @@ pub(crate) fn check_url(field: &str, url: &str, tls: &ClientTls, checks: &mut Ch
     }
 }
 
-/// No error quotes a value that may be a secret.
+/// Checks the headers, credentials, proxy, TLS and timeout of a server. No error quotes a value
+/// that may be a secret.
 pub(crate) fn check_settings(settings: &EndpointSettings, checks: &mut Checks) {
     let EndpointSettings { headers, basic_auth, sigv4, tls, proxy_url, timeout } = settings;
     for name in headers.keys().filter(|name| HeaderName::try_from(*name).is_err()) {
         checks.invalid("headers", name, "names of HTTP headers");
     }
-    let of_headers = headers.values().map(|value| ("headers", value));
-    let of_basic_auth = basic_auth.iter().flat_map(|basic| [&basic.username, &basic.password]);
-    let texts = of_headers.chain(of_basic_auth.map(|text| ("basic_auth", text)));
+    let header_values = headers.values().map(|value| ("headers", value));
+    let credentials = basic_auth.iter().flat_map(|basic| [&basic.username, &basic.password]);
+    let texts = header_values.chain(credentials.map(|text| ("basic_auth", text)));
     for (field, text) in texts.chain([("proxy_url", proxy_url)]) {
         if !has_only_known_placeholders(text) {
             let accepted = "${env:NAME}, ${file:PATH} and ${tenant}";

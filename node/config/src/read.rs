@@ -6,7 +6,7 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 use serde_saphyr::{Error, UserMessageFormatter};
 
-/// The first error in the text.
+/// The first error that was found while parsing a YAML file, with its line if that is known.
 #[derive(Debug)]
 pub struct ParseError {
     line: Option<u64>,

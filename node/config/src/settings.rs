@@ -12,7 +12,7 @@ use crate::read::read;
 use crate::{Cluster, Config, InvalidValue, Retention};
 
 impl Config {
-    /// The shared fields of this configuration.
+    /// The fields of this configuration that all cores of a cluster share.
     pub fn settings(&self) -> Settings {
         let Cluster { max_round_trip, replace_after, certificate_lifetime } = self.cluster;
         let Retention { raw, minutes, hours, exemplars, samples } = self.store.retention;
@@ -37,8 +37,8 @@ impl Config {
     }
 }
 
-/// The settings that a valid configuration file names, also with their default values, in
-/// milliseconds by their paths.
+/// The cluster settings that a valid configuration file sets explicitly, even if to their default
+/// values. The map has their paths, and their values in milliseconds.
 pub fn settings_named_in(text: &str) -> BTreeMap<String, u64> {
     let mut settings = read::<Config>(text).unwrap_or_default().settings().by_name();
     let tree = read::<Value>(text).unwrap_or_default();

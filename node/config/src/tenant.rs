@@ -18,12 +18,13 @@ use crate::sections::edge::{check_attribute, check_attributes};
 use crate::yaml::quoted;
 use crate::{Error, Histogram, Retention, TenantRetention, parse_checked, tail_sampling};
 
-/// The most renamings of a tenant, and the most filters.
+/// The most entries in each list of a tenant's span processing, such as `rename` or `drop`.
 const MAX_RULES: usize = 100;
 /// The most different attributes that the filters of a tenant look at.
 const MAX_FILTER_ATTRIBUTES: usize = 6;
-/// The most sums of a tenant, and the most different attributes that they read.
+/// The most sums that a tenant may define.
 const MAX_SUMS: usize = 16;
+/// The most different attributes that the sums of a tenant read.
 const MAX_SUM_ATTRIBUTES: usize = 32;
 /// The most namespaces of a tenant, and the most views that it lists.
 const MAX_VIEWS: usize = 8;
@@ -136,7 +137,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl TenantFile {
-    /// `file` is the file's name in errors, and `usual` the retention of the cluster.
+    /// Parses and checks the file of a tenant. `file` is its name in errors, and `usual` is the
+    /// cluster's default retention.
     pub fn parse(file: &Path, text: &str, usual: &Retention) -> Result<Self, Error> {
         parse_checked(file, text, |tenant: &TenantFile| tenant.invalid_values(usual))
     }
@@ -201,7 +203,8 @@ impl TenantFile {
         &mut self.metrics.prices
     }
 
-    /// `current_revision` stands in for a revision that the file leaves out.
+    /// Converts the file to the tenant's entry in the tenant registry. `current_revision` is used
+    /// if the file has no revision.
     pub fn into_spec(self, current_revision: u64) -> TenantSpec {
         let Metrics {
             names,
@@ -231,7 +234,7 @@ impl TenantFile {
             exclude_dimensions,
             ..Default::default()
         };
-        let dimensions = dimensions.map(|all| dimension::split(all, &mut spans));
+        let dimensions = dimensions.map(|dimensions| dimension::split(dimensions, &mut spans));
         TenantSpec {
             has_collector_defaults: false,
             revision: self.revision.unwrap_or(current_revision),
@@ -350,7 +353,7 @@ fn check_names(names: &MetricNames, checks: &mut Checks) {
     }
     let taken = ["le", "job", "service_name", "span_kind", "status_code"];
     if let Some(label) =
-        names.span_name_label.as_deref().filter(|of| !is_word(of) || taken.contains(of))
+        names.span_name_label.as_deref().filter(|label| !is_word(label) || taken.contains(label))
     {
         checks.invalid(
             "span_name_label",
@@ -359,7 +362,8 @@ fn check_names(names: &MetricNames, checks: &mut Checks) {
         );
     }
     checks.count("listed", names.listed.len(), 0..=MAX_VIEWS);
-    for entry in names.listed.iter().take(MAX_VIEWS).filter(|of| names.listed_naming(of).is_none())
+    for entry in
+        names.listed.iter().take(MAX_VIEWS).filter(|entry| names.listed_naming(entry).is_none())
     {
         let wanted = "tributary, otel, tempo, or the name of a histogram that answers, such as traces_span_metrics_duration_seconds";
         checks.invalid("listed", quoted(entry), wanted);
@@ -371,7 +375,9 @@ fn check_otlp_metrics(metrics: &OtlpMetrics, checks: &mut Checks) {
     checks.count("promote_resource_attributes", promote_resource_attributes.len(), 0..=MAX_RULES);
     checks.count("drop_metrics", drop_metrics.len(), 0..=MAX_RULES);
     checks.count("drop_labels", drop_labels.len(), 0..=MAX_RULES);
-    drop_metrics.iter().take(MAX_RULES).for_each(|pattern| checks.pattern("drop_metrics", pattern));
+    for pattern in drop_metrics.iter().take(MAX_RULES) {
+        checks.pattern("drop_metrics", pattern);
+    }
     for label in drop_labels {
         let is_name = label.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         if !is_name || [METRIC_NAME, "le", "quantile"].contains(&label.as_str()) {
@@ -385,7 +391,9 @@ fn check_otlp_metrics(metrics: &OtlpMetrics, checks: &mut Checks) {
 }
 
 fn check_sampling(sampling: &Sampling, checks: &mut Checks) {
-    sampling.attribute.iter().for_each(|name| check_attribute("attribute", name, checks));
+    if let Some(name) = &sampling.attribute {
+        check_attribute("attribute", name, checks);
+    }
     checks.count("services", sampling.services.len(), 0..=MAX_SAMPLED_SERVICES);
     let services =
         sampling.services.iter().map(|(service, rate)| (format!("services.{service}"), *rate));
@@ -420,19 +428,20 @@ fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
             }
             check_attribute("attribute", &sum.attribute, checks);
             check_attributes("labels", &sum.labels, checks);
-            sum.keep.iter().for_each(|filter| check_filter("keep", filter, checks));
+            if let Some(filter) = &sum.keep {
+                check_filter("keep", filter, checks);
+            }
             check_filters(&sum.drop, checks);
             // An edge of release 0.1.0 would ignore the condition.
             if let Some(kind) =
-                sum.keep.iter().chain(&sum.drop).find_map(|of| of.span_kind.as_ref())
+                sum.keep.iter().chain(&sum.drop).find_map(|filter| filter.span_kind.as_ref())
             {
                 checks.invalid("span_kind", quoted(kind), "this condition only in metrics.drop");
             }
         });
     }
-    let attributes = BTreeSet::from_iter(
-        sums.iter().flat_map(|sum| sum.grouping_attributes().chain([&*sum.attribute])),
-    );
+    let attributes: BTreeSet<_> =
+        sums.iter().flat_map(|sum| sum.grouping_attributes().chain([&*sum.attribute])).collect();
     if attributes.len() > MAX_SUM_ATTRIBUTES {
         let found = format!("a list with {} different attributes", attributes.len());
         checks.invalid("sums", found, format!("at most {MAX_SUM_ATTRIBUTES}"));
@@ -471,7 +480,7 @@ fn check_prices(prices: &[ModelPrice], checks: &mut Checks) {
             }
         });
     }
-    let dates = BTreeSet::from_iter(prices.iter().filter_map(|price| price.from));
+    let dates: BTreeSet<_> = prices.iter().filter_map(|price| price.from).collect();
     if dates.len() > PriceList::MAX_DATES {
         let found = format!("a list with {} different dates", dates.len());
         checks.invalid("prices", found, format!("at most {}", PriceList::MAX_DATES));

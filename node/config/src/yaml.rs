@@ -82,15 +82,15 @@ impl ToYaml for String {
 
 impl ToYaml for Vec<Duration> {
     fn write_yaml(&self, yaml: &mut YamlWriter) {
-        let all: Vec<_> = self.iter().map(Duration::to_string).collect();
-        yaml.value(format_args!("[{}]", all.join(", ")));
+        let entries: Vec<_> = self.iter().map(Duration::to_string).collect();
+        yaml.value(format_args!("[{}]", entries.join(", ")));
     }
 }
 
 impl ToYaml for Vec<String> {
     fn write_yaml(&self, yaml: &mut YamlWriter) {
-        let all: Vec<_> = self.iter().map(|text| quoted(text)).collect();
-        yaml.value(format_args!("[{}]", all.join(", ")));
+        let entries: Vec<_> = self.iter().map(|text| quoted(text)).collect();
+        yaml.value(format_args!("[{}]", entries.join(", ")));
     }
 }
 
@@ -98,8 +98,8 @@ impl ToYaml for BTreeMap<String, String> {
     fn write_yaml(&self, yaml: &mut YamlWriter) {
         let entry =
             |(name, value): (&String, &String)| format!("{}: {}", quoted(name), quoted(value));
-        let all: Vec<_> = self.iter().map(entry).collect();
-        yaml.value(format_args!("{{{}}}", all.join(", ")));
+        let entries: Vec<_> = self.iter().map(entry).collect();
+        yaml.value(format_args!("{{{}}}", entries.join(", ")));
     }
 }
 

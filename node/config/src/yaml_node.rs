@@ -10,9 +10,9 @@ use serde_saphyr::{Spanned, UserMessageFormatter};
 use crate::checks::InvalidValue;
 
 pub struct YamlNode {
-    /// The line of its key, if it has one.
+    /// The line of the node's key in a mapping, or else the line of its value.
     pub line: u64,
-    /// The line in which its value begins.
+    /// The line in which the node's value begins.
     value_line: u64,
     content: Content,
 }
@@ -20,7 +20,7 @@ pub struct YamlNode {
 enum Content {
     Map(Vec<(String, YamlNode)>),
     List(Vec<YamlNode>),
-    /// `None` stands for null.
+    /// The text of a string, a number or a boolean, or `None` for null.
     Scalar(Option<String>),
 }
 
@@ -40,13 +40,13 @@ impl YamlNode {
         self.fields().find(|(name, _)| *name == key).map(|(_, field)| field)
     }
 
-    /// There are none unless it is a mapping.
+    /// The keys and values of this node. There are none unless it is a mapping.
     pub fn fields(&self) -> impl Iterator<Item = (&str, &YamlNode)> {
         let fields = if let Content::Map(fields) = &self.content { &fields[..] } else { &[] };
         fields.iter().map(|(name, field)| (name.as_str(), field))
     }
 
-    /// There are none unless it is a list.
+    /// The entries of this node. There are none unless it is a list.
     pub fn entries(&self) -> impl Iterator<Item = &YamlNode> {
         if let Content::List(entries) = &self.content { entries.iter() } else { [].iter() }
     }
@@ -69,7 +69,8 @@ impl YamlNode {
     }
 }
 
-/// Adds its line to each value. `None` if the value is not in the file.
+/// Pairs each invalid value with its line in `text`, or with `None` if the file does not have the
+/// value.
 pub(crate) fn with_lines(
     text: &str,
     values: Vec<InvalidValue>,

@@ -30,7 +30,7 @@ pub enum ApiError {
     Timeout,
 }
 
-/// The outer errors say only that a connection has failed.
+/// The text of an error's innermost cause. The outer errors say only that a connection has failed.
 fn first_cause(error: &kube::Error) -> String {
     let causes = successors(error.source(), |cause| (*cause).source());
     causes.last().map_or_else(|| error.to_string(), ToString::to_string)
@@ -53,9 +53,9 @@ pub fn connect() -> Result<Client, ApiError> {
     Ok(Client::new(service, config.default_namespace))
 }
 
-/// The API server of a small cluster may present the CA's own certificate. The clients of
-/// Kubernetes accept that, and rustls by itself does not. The file is read for each connection,
-/// since the CA can be rotated.
+/// Verifies the API server's certificate against the CAs in `file`. The server of a small cluster
+/// may present the CA's own certificate. The clients of Kubernetes accept that, and rustls by
+/// itself does not. The file is read for each connection, since the CA can be rotated.
 fn verify(server: &ServerCertificate<'_>, file: &Path) -> Result<(), rustls::Error> {
     let cas = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let cas =

@@ -14,7 +14,8 @@ use kube::{Api, Client, ResourceExt};
 
 use crate::api::{ApiError, call, connect};
 
-/// A token with this audience is of no use at the Kubernetes API itself.
+/// The audience that the token of a joining pod must have. Such a token is of no use at the
+/// Kubernetes API itself.
 const AUDIENCE: &str = "tributary";
 const CA_KEY: &str = "ca.pem";
 
@@ -51,8 +52,8 @@ impl Installation {
         self.read(&self.ca_name(), CA_KEY).await
     }
 
-    /// Publishes a certificate unless there is one, and returns the published one. `instance` is a
-    /// label of the ConfigMap.
+    /// Publishes the CA's certificate in the ConfigMap unless that exists, and returns the
+    /// published certificate. `instance` is a label of the ConfigMap.
     pub fn publish_ca<'a>(
         &'a self,
         ca: &'a str,
@@ -151,7 +152,8 @@ impl Installation {
     }
 }
 
-/// `account` is `NAMESPACE:NAME`.
+/// The pod that a token review confirms, if the token is of one of the installation's two service
+/// accounts. `account` is `NAMESPACE:NAME`, without the suffix `-core` or `-edge`.
 fn reviewed_pod(status: TokenReviewStatus, account: &str) -> Option<ReviewedPod> {
     let is_valid =
         status.authenticated? && status.audiences?.iter().any(|audience| audience == AUDIENCE);

@@ -52,14 +52,15 @@ pub fn watch_pods(
 
 fn put(table: &mut PodTable, pod: &core::Pod) {
     let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
-    let mut attributes = Vec::from_iter(workload(pod));
+    let mut attributes: Vec<_> = workload(pod).into_iter().collect();
     attributes.extend(pod.namespace().map(|namespace| (NAMESPACE, namespace)));
     attributes.extend(node.map(|node| ("k8s.node.name", node)));
     let uid = pod.uid().unwrap_or_default();
     table.put(Pod { uid, name: pod.name_any(), attributes }, own_addresses(pod));
 }
 
-/// A pod in the network of its node shares the node's address with others.
+/// The IP addresses that identify a pod. A pod in the network of its node has none, since it shares
+/// the node's address with others.
 fn own_addresses(pod: &core::Pod) -> Vec<IpAddr> {
     let is_shared = pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true));
     if is_shared {
@@ -69,8 +70,9 @@ fn own_addresses(pod: &core::Pod) -> Vec<IpAddr> {
     ips.filter_map(|ip| ip.ip.parse().ok()).collect()
 }
 
-/// The names of Deployments and CronJobs follow from those of their ReplicaSets and Jobs, which
-/// then need not be watched.
+/// The attribute and the name of the workload that owns a pod, such as `k8s.deployment.name` and
+/// `web-shop`. The names of Deployments and CronJobs follow from those of their ReplicaSets and
+/// Jobs, which then need not be watched.
 fn workload(pod: &core::Pod) -> Option<(&'static str, String)> {
     let owner = pod.owner_references().iter().find(|owner| owner.controller == Some(true))?;
     let (stem, suffix) = owner.name.rsplit_once('-').unwrap_or_default();
@@ -97,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_workload_keeps_its_name_over_rollouts_and_runs() {
+    fn the_workload_keeps_its_name_over_rollouts_and_scheduled_jobs() {
         for (kind, owner, attribute, name) in [
             ("ReplicaSet", "web-shop-7d4b9c", "k8s.deployment.name", "web-shop"),
             ("ReplicaSet", "web-shop", "k8s.replicaset.name", "web-shop"),

@@ -31,7 +31,8 @@ const COPY_BASE_BYTES: usize = 64 * MIB;
 const GROUP_BYTES: usize = 512;
 /// The memory of a table file that RocksDB has open, in bytes.
 const OPEN_TABLE_BYTES: usize = 6 << 10;
-/// The files that each shard may have open in any case. They are a part of the base.
+/// The number of files that each shard may have open in any case. Their memory is a part of the
+/// base.
 const MIN_OPEN_FILES: usize = 32;
 /// The number of shards of a cluster, unless it is configured.
 const USUAL_SHARDS: usize = 64;
@@ -45,53 +46,54 @@ const MIN_RULE_SLOTS: usize = 4;
 /// The limits of a node's memory, and of the threads that need much of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets {
-    /// The setting `memory` as a number.
+    /// The memory that the node may use in total, from the setting `memory`.
     pub total_bytes: usize,
-    /// Memory in use stays below this, without that of queries.
+    /// The limit below which the memory in use stays, not counting that of queries.
     pub hard_limit_bytes: usize,
-    /// Above this memory in use, requests are rejected.
+    /// The memory in use above which requests are rejected.
     pub soft_limit_bytes: usize,
     pub queries_bytes: usize,
-    /// The state of the search for incidents. Only the evaluator of rules has one, so the pool has
-    /// no share for it.
+    /// The budget for the state of the search for incidents. Only the core that evaluates rules has
+    /// that state, so the pool has no share for it.
     pub incidents_bytes: usize,
-    /// The descriptions of all stored data. Nothing can be evicted from them, so an alert fires
-    /// above this size.
+    /// The budget for the catalogue, which describes all stored data. Nothing can be evicted from
+    /// it, so an alert fires above this size.
     pub catalogue_bytes: usize,
-    /// The edge's table of groups, their open windows, and the totals that Prometheus scrapes.
+    /// The budget for the edge's table of groups, their open windows, and the totals that
+    /// Prometheus scrapes.
     pub groups_bytes: usize,
-    /// The number of groups in that table.
+    /// The maximum number of groups in the edge's table.
     pub groups: usize,
-    /// The fingerprints by which the edge recognises retries.
+    /// The budget for the fingerprints by which the edge recognises retries.
     pub dedup_bytes: usize,
-    /// The edge's hashes of the series whose labels the shards have.
+    /// The budget for the edge's hashes of the series whose labels the shards already have.
     pub known_series_bytes: usize,
-    /// The decisions of tail sampling, and the index of the spans that wait.
+    /// The budget for the decisions of tail sampling, and for the index of the spans that wait.
     pub sampling_bytes: usize,
-    /// The bodies of requests. They come and go within milliseconds, so they have no share of the
-    /// pool, and are admitted only below the soft limit.
+    /// The budget for the bodies of requests. They come and go within milliseconds, so they have no
+    /// share of the pool, and are admitted only below the soft limit.
     pub bodies_bytes: usize,
-    /// The data that clients may send before the edge reads it.
+    /// The budget for the data that clients may send before the edge reads it (flow control).
     pub flow_control_bytes: usize,
-    /// The requests of other nodes on a core's link. They come and go too, but are also read above
-    /// the soft limit, so they get as much as lies between the two limits.
+    /// The budget for the requests of other nodes on a core's link. They are short-lived, but are
+    /// also read above the soft limit, so the budget comes from the space between the two limits.
     pub link_bytes: usize,
-    /// The heads of all shards.
+    /// The budget for the heads of all shards together.
     pub head_bytes: usize,
     pub index_cache_bytes: usize,
-    /// The shards' hashes of the series that are in their indexes.
+    /// The budget for the shards' hashes of the series that are in their indexes.
     pub active_series_bytes: usize,
-    /// RocksDB's block cache.
+    /// The size of RocksDB's block cache.
     pub block_cache_bytes: usize,
-    /// RocksDB's memtables.
+    /// The budget for RocksDB's memtables.
     pub write_buffer_bytes: usize,
     /// The number of files that the database of each shard keeps open.
     pub open_files_per_shard: usize,
     /// The number of shards that encode rows at the same time.
     pub shard_writers: usize,
-    /// RocksDB's threads for flushes.
+    /// The number of RocksDB's threads for flushes.
     pub flush_threads: usize,
-    /// RocksDB's threads for compactions.
+    /// The number of RocksDB's threads for compactions.
     pub compaction_threads: usize,
 }
 
@@ -192,7 +194,7 @@ impl Default for Budgets {
     }
 }
 
-/// The value of a setting that overrides a budget unless it is 0.
+/// The size of a budget: that of its setting, or `derived_bytes` if the setting is 0.
 fn overridden(setting: Size, derived_bytes: usize) -> usize {
     if setting.get() == 0 { derived_bytes } else { setting.in_memory() }
 }

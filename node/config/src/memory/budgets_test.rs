@@ -15,21 +15,21 @@ fn budgets(text: &str, role: Role, cpus: usize) -> Budgets {
 fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
     for (role, base_bytes) in [(Role::Core, CORE_BASE_BYTES), (Role::Edge, EDGE_BASE_BYTES)] {
         for mib in (9..24).flat_map(|power| [1_usize << power, 3 << (power - 1)]) {
-            let of = budgets(&format!("memory: {mib}MiB"), role, 64);
-            let in_small_allocations = of.head_bytes + of.index_cache_bytes;
-            let of_edge = of.groups_bytes + of.dedup_bytes + of.sampling_bytes;
-            let of_files =
-                USUAL_SHARDS * (of.open_files_per_shard - MIN_OPEN_FILES) * OPEN_TABLE_BYTES;
-            let of_files = if role == Role::Core { of_files } else { 0 };
-            let of_rocksdb = of.block_cache_bytes + of.write_buffer_bytes + of_files;
-            let of_series = of.known_series_bytes + of.active_series_bytes;
+            let limits = budgets(&format!("memory: {mib}MiB"), role, 64);
+            let in_small_allocations = limits.head_bytes + limits.index_cache_bytes;
+            let edge_bytes = limits.groups_bytes + limits.dedup_bytes + limits.sampling_bytes;
+            let files_bytes =
+                USUAL_SHARDS * (limits.open_files_per_shard - MIN_OPEN_FILES) * OPEN_TABLE_BYTES;
+            let files_bytes = if role == Role::Core { files_bytes } else { 0 };
+            let rocksdb_bytes = limits.block_cache_bytes + limits.write_buffer_bytes + files_bytes;
+            let series_bytes = limits.known_series_bytes + limits.active_series_bytes;
             // On the smallest core, the minimums of other budgets take the catalogue's share.
-            let of_catalogue = if mib > 512 { of.catalogue_bytes } else { 0 };
-            let of_store = of_rocksdb + of_series + of_catalogue;
-            let full = base_bytes + 2 * in_small_allocations + of_edge + of_store;
-            assert!(full <= of.soft_limit_bytes, "{role:?} needs {full} bytes: {of:?}");
-            assert!(of.soft_limit_bytes < of.hard_limit_bytes);
-            assert_eq!(of.hard_limit_bytes + of.queries_bytes, mib * MIB);
+            let catalogue_bytes = if mib > 512 { limits.catalogue_bytes } else { 0 };
+            let store_bytes = rocksdb_bytes + series_bytes + catalogue_bytes;
+            let full = base_bytes + 2 * in_small_allocations + edge_bytes + store_bytes;
+            assert!(full <= limits.soft_limit_bytes, "{role:?} needs {full} bytes: {limits:?}");
+            assert!(limits.soft_limit_bytes < limits.hard_limit_bytes);
+            assert_eq!(limits.hard_limit_bytes + limits.queries_bytes, mib * MIB);
         }
     }
 }
@@ -37,8 +37,11 @@ fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
 #[test]
 fn from_six_gib_the_pools_of_the_link_fit_between_the_soft_and_the_hard_limit() {
     for gib in [6, 8, 24, 256] {
-        let of = budgets(&format!("memory: {gib}GiB"), Role::Core, 2);
-        assert!(of.soft_limit_bytes + of.link_bytes <= of.hard_limit_bytes, "{of:?}");
+        let limits = budgets(&format!("memory: {gib}GiB"), Role::Core, 2);
+        assert!(
+            limits.soft_limit_bytes + limits.link_bytes <= limits.hard_limit_bytes,
+            "{limits:?}"
+        );
     }
     assert_eq!(budgets("memory: 512MiB", Role::Core, 2).link_bytes, RequestMemory::MIN_BYTES);
 }
@@ -62,8 +65,8 @@ fn the_shards_leave_half_of_the_open_files_to_others() {
 
 #[test]
 fn memory_for_queries_is_taken_from_the_rest() {
-    for (of_queries, hard_mib) in [("0", 3072), ("16MiB", 4080), ("2GiB", 2048), ("1TiB", 2048)] {
-        let text = format!("{{ memory: 4GiB, query: {{ memory: {of_queries} }} }}");
+    for (query_memory, hard_mib) in [("0", 3072), ("16MiB", 4080), ("2GiB", 2048), ("1TiB", 2048)] {
+        let text = format!("{{ memory: 4GiB, query: {{ memory: {query_memory} }} }}");
         assert_eq!(budgets(&text, Role::Core, 2).hard_limit_bytes, hard_mib * MIB);
         assert_eq!(budgets(&text, Role::Edge, 2).hard_limit_bytes, 4 * GIB);
     }
@@ -77,9 +80,9 @@ edge: { label_sets: { limit: 5 } }
 store: { head_size: 16KiB }
 receivers: { max_request_size: 1GiB, max_connections: 4096 }
 ";
-    let of = budgets(text, Role::Core, 2);
-    assert_eq!((of.groups, of.head_bytes), (5, 16 << 10));
-    assert_eq!((of.bodies_bytes, of.flow_control_bytes), (2 * GIB, 256 * MIB));
+    let limits = budgets(text, Role::Core, 2);
+    assert_eq!((limits.groups, limits.head_bytes), (5, 16 << 10));
+    assert_eq!((limits.bodies_bytes, limits.flow_control_bytes), (2 * GIB, 256 * MIB));
     let large = budgets("{ memory: 2GiB, store: { head_size: 2GiB } }", Role::Core, 2);
     assert_eq!(large.head_bytes, 272 * MIB, "the head must fit below the soft limit");
 }
@@ -96,9 +99,9 @@ fn the_guide_has_the_budgets_of_its_examples() {
     let mut expected = String::new();
     let mut rows = 0;
     for line in GUIDE.lines() {
-        let cells = Vec::from_iter(line.split(" | "));
+        let cells: Vec<_> = line.split(" | ").collect();
         let name = cells[0].trim_start_matches("| ");
-        let values: Option<Vec<_>> = examples.iter().map(|of| cell(name, of)).collect();
+        let values: Option<Vec<_>> = examples.iter().map(|limits| cell(name, limits)).collect();
         if let Some(values) = values {
             expected += &format!("| {name} | {} | {} |\n", cells[1], values.join(" | "));
             rows += 1;
@@ -117,33 +120,34 @@ fn rules_get_a_slot_for_each_thread_as_far_as_the_memory_suffices() {
     assert_eq!([2, 16].map(|threads| with_queries(32).rule_slots(threads)), [4, 16]);
 }
 
-/// `None` if no budget has this name.
-fn cell(name: &str, of: &Budgets) -> Option<String> {
+/// The cell of the guide's table for one budget, or `None` if no budget has this name.
+fn cell(name: &str, limits: &Budgets) -> Option<String> {
     let size =
         |bytes: usize| if bytes == 0 { "–".into() } else { format!("{} MiB", bytes / MIB) };
-    let threads = |count: usize| if of.head_bytes == 0 { "–".into() } else { count.to_string() };
+    let threads =
+        |count: usize| if limits.head_bytes == 0 { "–".into() } else { count.to_string() };
     Some(match name {
-        "Queries" => size(of.queries_bytes),
-        "Search for incidents" => size(of.incidents_bytes),
-        "Hard limit" => size(of.hard_limit_bytes),
-        "Soft limit" => size(of.soft_limit_bytes),
-        "Label sets" => size(of.groups_bytes),
-        "Number of label sets" => format!("{:.1} million", of.groups as f64 / 1e6),
-        "Hashes of requests" => size(of.dedup_bytes),
-        "Series that the edge knows" => size(of.known_series_bytes),
-        "Catalogue" => size(of.catalogue_bytes),
-        "Series that the shards know" => size(of.active_series_bytes),
-        "Tail sampling" => size(of.sampling_bytes),
-        "Request bodies" => size(of.bodies_bytes),
-        "Requests of other nodes" => size(of.link_bytes),
-        "Head" => size(of.head_bytes),
-        "Index cache" => size(of.index_cache_bytes),
-        "RocksDB's block cache" => size(of.block_cache_bytes),
-        "RocksDB's write buffers" => size(of.write_buffer_bytes),
-        "Open files of each shard" => threads(of.open_files_per_shard),
-        "Shards that write at once" => threads(of.shard_writers),
-        "RocksDB's flush threads" => threads(of.flush_threads),
-        "RocksDB's compaction threads" => threads(of.compaction_threads),
+        "Queries" => size(limits.queries_bytes),
+        "Search for incidents" => size(limits.incidents_bytes),
+        "Hard limit" => size(limits.hard_limit_bytes),
+        "Soft limit" => size(limits.soft_limit_bytes),
+        "Label sets" => size(limits.groups_bytes),
+        "Number of label sets" => format!("{:.1} million", limits.groups as f64 / 1e6),
+        "Hashes of requests" => size(limits.dedup_bytes),
+        "Series that the edge knows" => size(limits.known_series_bytes),
+        "Catalogue" => size(limits.catalogue_bytes),
+        "Series that the shards know" => size(limits.active_series_bytes),
+        "Tail sampling" => size(limits.sampling_bytes),
+        "Request bodies" => size(limits.bodies_bytes),
+        "Requests of other nodes" => size(limits.link_bytes),
+        "Head" => size(limits.head_bytes),
+        "Index cache" => size(limits.index_cache_bytes),
+        "RocksDB's block cache" => size(limits.block_cache_bytes),
+        "RocksDB's write buffers" => size(limits.write_buffer_bytes),
+        "Open files of each shard" => threads(limits.open_files_per_shard),
+        "Shards that write at once" => threads(limits.shard_writers),
+        "RocksDB's flush threads" => threads(limits.flush_threads),
+        "RocksDB's compaction threads" => threads(limits.compaction_threads),
         _ => return None,
     })
 }

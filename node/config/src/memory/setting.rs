@@ -13,11 +13,12 @@ use crate::yaml::{ToYaml, YamlWriter};
 /// The least memory that a node plans with, however little its machine has.
 const MIN_MEMORY: Size = Size::mib(128);
 const MAX_MEMORY: Size = Size::gib(16 << 10);
-/// The share that a node takes of a machine or container of its own. The rest is for the kernel.
+/// The percentage that a node takes of the memory of a machine or container of its own. The rest is
+/// for the kernel.
 const DEDICATED_PERCENT: u64 = 90;
-/// The share that an edge takes of a machine on which applications may run too.
+/// The percentage that an edge takes of the memory of a machine on which applications may run too.
 const SHARED_PERCENT: u64 = 25;
-/// The most that an edge takes of such a machine.
+/// The most memory that an edge takes of a machine on which applications may run too.
 const MAX_SHARED_MEMORY: Size = Size::gib(2);
 
 const EXPECTED: &str = "auto, a size such as 8GiB, or a percentage such as 50%";
@@ -43,7 +44,7 @@ pub struct Machine {
     pub open_files: usize,
 }
 
-/// What a node needs its memory for. `tributary dev` is a core.
+/// The role of a node, which decides how its memory is divided. `tributary dev` is a core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Core,

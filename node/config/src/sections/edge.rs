@@ -207,7 +207,8 @@ impl Histogram {
     }
 }
 
-/// The query engine reserves names that begin with two underscores, and histograms reserve `le`.
+/// Whether a name is allowed for an external label. The query engine reserves names that begin with
+/// two underscores, and histograms reserve `le`.
 fn is_label_name(name: &str) -> bool {
     tributary_model::is_external_label(name) && name.len() <= MAX_NAME_BYTES
 }

@@ -94,7 +94,8 @@ impl Forwarding {
 }
 
 impl Destination {
-    /// By default, Collectors take messages of up to 4 MiB, and Kafka a little more than 1 MiB.
+    /// The size above which a request to this destination is split. The defaults follow the
+    /// servers' own: Collectors take messages of up to 4 MiB, and Kafka a little more than 1 MiB.
     pub fn max_request_size(&self) -> Size {
         self.max_request_size.unwrap_or(if self.kafka.is_some() {
             Size::kib(900)

@@ -10,8 +10,8 @@ use tributary_model::{Signal, Tenant};
 use crate::checks::Checks;
 use crate::yaml::{ToYaml, YamlWriter};
 
-/// Properties that the guarantees depend on, or that a field sets. An entry also stands for all
-/// that begin with it.
+/// The librdkafka properties that users may not set, because the guarantees depend on them or a
+/// field sets them. Each entry also stands for all names that begin with it.
 const RESERVED_PROPERTIES: [&str; 13] = [
     "acks",
     "request.required.acks",
@@ -87,13 +87,14 @@ pub enum InitialOffset {
 }
 
 impl Kafka {
-    /// The defaults are those of the Collector.
+    /// The topic for a signal. The defaults are those of the Collector, such as `otlp_spans`.
     pub fn topic(&self, signal: Signal) -> &str {
         let default = ["otlp_spans", "otlp_metrics", "otlp_logs", "otlp_profiles"][signal as usize];
         self.topics.get(&signal).map_or(default, String::as_str)
     }
 
-    /// The texts that can have placeholders.
+    /// The settings that can have placeholders for secrets: the SASL credentials and the
+    /// properties.
     pub fn secrets(&mut self) -> impl Iterator<Item = &mut String> {
         let credentials =
             self.sasl.iter_mut().flat_map(|sasl| [&mut sasl.username, &mut sasl.password]);
@@ -121,7 +122,9 @@ impl Kafka {
                 checks.invalid("topics", topic, "for an entry of signals, a topic of its own, named with letters, digits, ., _ and -");
             }
         }
-        self.tls.iter().for_each(|tls| checks.client_tls(tls));
+        if let Some(tls) = &self.tls {
+            checks.client_tls(tls);
+        }
         if let Some(Sasl { mechanism, password, .. }) = &self.sasl {
             if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism.as_str()) {
                 checks.invalid(
@@ -166,7 +169,7 @@ impl ToYaml for BTreeMap<String, Source> {
 }
 
 impl Source {
-    /// Whether it reads a topic to which a destination with these settings writes.
+    /// Whether this source reads a topic to which a destination with these settings writes.
     pub(crate) fn reads_from(&self, kafka: &Kafka, signals: &[Signal]) -> bool {
         kafka.brokers.iter().any(|broker| self.kafka.brokers.contains(broker))
             && self.signals.iter().any(|signal| {

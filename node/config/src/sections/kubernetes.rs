@@ -7,7 +7,8 @@ use tributary_model::{EdgeScope, Tenant};
 use crate::checks::Checks;
 use crate::yaml::section;
 
-/// A node is named after its pod, whose name adds the role and a number.
+/// The maximum length of an installation's name. A node is named after its pod, whose name adds the
+/// role and a number to it.
 const MAX_NAME_BYTES: usize = 40;
 
 section! {
@@ -43,13 +44,16 @@ impl Kubernetes {
             );
         }
         checks.count("edge_hosts", self.edge_hosts.len(), 0..=64);
-        self.edge_tenants.iter().for_each(|tenant| checks.tenant("edge_tenants", tenant));
+        for tenant in &self.edge_tenants {
+            checks.tenant("edge_tenants", tenant);
+        }
         if let Some(Err(problem)) = self.edge_scope().as_ref().map(EdgeScope::check) {
             checks.invalid("edge_labels", problem, "a valid scope");
         }
     }
 
-    /// `None` if no field narrows it.
+    /// The scope of the edges that join by their service account, or `None` if neither
+    /// `edge_tenants` nor `edge_labels` restricts them.
     pub fn edge_scope(&self) -> Option<EdgeScope> {
         let tenants = self.edge_tenants.iter().filter_map(|name| Tenant::new(name).ok());
         let scope = EdgeScope {

@@ -94,22 +94,26 @@ section! {
 
 impl ClientCertificates {
     pub fn tenants_by_name(&self) -> BTreeMap<String, Tenant> {
-        let all = self.tenants.iter();
-        all.filter_map(|(name, tenant)| Some((name.clone(), Tenant::new(tenant).ok()?))).collect()
+        self.tenants
+            .iter()
+            .filter_map(|(name, tenant)| Some((name.clone(), Tenant::new(tenant).ok()?)))
+            .collect()
     }
 
     fn check(&self, checks: &mut Checks) {
         if self.ca_file.is_empty() != self.tenants.is_empty() {
             checks.invalid("tenants", "only one of them", "both ca_file and tenants, or neither");
         }
-        self.tenants.values().for_each(|tenant| checks.tenant("tenants", tenant));
+        for tenant in self.tenants.values() {
+            checks.tenant("tenants", tenant);
+        }
     }
 }
 
 /// Where one port listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenAddress {
-    /// `None` stands for both loopback addresses.
+    /// The IP address, or `None` for both loopback addresses, of IPv4 and of IPv6.
     pub ip: Option<IpAddr>,
     pub port: u16,
 }
@@ -135,21 +139,22 @@ impl ListenAddress {
 }
 
 impl Listen {
-    /// The address of a port whose field has the value `own`. `None` if that or `address` is
-    /// invalid.
+    /// The address of a port whose own field has the value `own`. If that is empty, it is `address`
+    /// with `usual_port`. Returns `None` if the address is invalid.
     pub fn resolve(&self, own: &str, usual_port: u16) -> Option<ListenAddress> {
         if own.is_empty() {
-            let ip = (self.address != LOCALHOST).then(|| self.address.parse()).transpose().ok()?;
+            let ip =
+                if self.address == LOCALHOST { None } else { Some(self.address.parse().ok()?) };
             return Some(ListenAddress { ip, port: usual_port });
         }
         let address = match own.split_once(':') {
             Some((LOCALHOST, port)) => ListenAddress { ip: None, port: port.parse().ok()? },
-            _ => own
-                .parse()
-                .map(|own: SocketAddr| ListenAddress { ip: Some(own.ip()), port: own.port() })
-                .ok()?,
+            _ => {
+                let socket: SocketAddr = own.parse().ok()?;
+                ListenAddress { ip: Some(socket.ip()), port: socket.port() }
+            }
         };
-        Some(address).filter(|address| address.port > 0)
+        (address.port > 0).then_some(address)
     }
 
     pub(crate) fn check(&self, checks: &mut Checks) {

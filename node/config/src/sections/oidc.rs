@@ -127,7 +127,9 @@ impl GroupRights {
         if self.tenants.is_empty() && self.operator.is_none() {
             checks.invalid("tenants", "empty", "at least one tenant, or the field operator");
         }
-        self.tenants.iter().for_each(|tenant| checks.tenant("tenants", tenant));
+        for tenant in &self.tenants {
+            checks.tenant("tenants", tenant);
+        }
         for word in self.scopes.iter().filter(|word| Scope::named(word).is_none()) {
             checks.invalid("scopes", quoted(word), "read, write, delete and rules");
         }

@@ -42,7 +42,7 @@ pub struct TenantRetention {
     pub samples: Option<Duration>,
 }
 
-/// Data expires by whole days.
+/// The shortest retention. Data expires by whole days.
 const LEAST: Duration = Duration::days(1);
 const MOST: Duration = Duration::days(36_600);
 
@@ -57,7 +57,8 @@ impl Retention {
         }
     }
 
-    /// `at` is the path of this section in the configuration file.
+    /// Checks each period, and that no coarser resolution is kept for a shorter time than a finer
+    /// one. `at` is the path of this section in the configuration file.
     pub(crate) fn check(&self, at: &str, checks: &mut Checks) {
         checks.within(&format!("{at}.raw"), self.raw, LEAST..=MOST);
         checks.within(&format!("{at}.exemplars"), self.exemplars, LEAST..=MOST);
@@ -71,9 +72,9 @@ impl Retention {
             if kept == Duration::ZERO || kept == default {
                 continue;
             }
-            let (of, least) = finer;
+            let (finer_name, least) = finer;
             if !(least..=MOST).contains(&kept) {
-                let wanted = format!("0s, or from {least}, as {of} has it, to {MOST}");
+                let wanted = format!("0s, or from {least}, as {finer_name} has it, to {MOST}");
                 checks.invalid(&format!("{at}.{name}"), kept, wanted);
             }
             finer = (name, kept.max(least));

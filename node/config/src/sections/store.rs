@@ -39,7 +39,7 @@ section! {
     }
 }
 
-/// A batch has to fit in one of its segments.
+/// The smallest `max_log_size`. A batch has to fit in one segment of the log.
 const LEAST_LOG: Size = Size::gib(1);
 
 impl Store {
