@@ -52,11 +52,15 @@ async fn list(admin: AdminArgs) -> Result<()> {
     let objects = listed.objects;
     let times = |period: &RestorablePeriod| [period.from_ms, period.to_ms].map(rfc3339::format);
     if admin.output == Output::Json {
-        let periods =
-            listed.periods.iter().map(times).map(|[from, to]| json!({ "from": from, "to": to }));
+        let periods: Vec<_> = listed
+            .periods
+            .iter()
+            .map(times)
+            .map(|[from, to]| json!({ "from": from, "to": to }))
+            .collect();
         let backup = status.backup.as_ref().map(backup_to_json);
         print_json(
-            &json!({ "backup": backup, "bytes": bytes, "objects": objects, "periods": Vec::from_iter(periods) }),
+            &json!({ "backup": backup, "bytes": bytes, "objects": objects, "periods": periods }),
         );
         return Ok(());
     }
@@ -89,16 +93,16 @@ async fn create(admin: AdminArgs) -> Result<()> {
 async fn verify(admin: AdminArgs) -> Result<()> {
     let round =
         admin.call(async |core| core.verify_backup(VerifyBackupRequest {}).await).await?.round;
-    let of = |status: &StatusResponse| {
+    let latest_verification = |status: &StatusResponse| {
         status.backup.as_ref().and_then(|backup| backup.verification.clone())
     };
-    let status = follow(&admin, |status| match of(status)? {
+    let status = follow(&admin, |status| match latest_verification(status)? {
         earlier if earlier.round < round => Some("listing the objects".into()),
         now => (!now.is_finished)
             .then(|| format!("read {} of {}", size(now.read_bytes), size(now.total_bytes))),
     });
     let status = status.await?;
-    let verification = of(&status).unwrap_or_default();
+    let verification = latest_verification(&status).unwrap_or_default();
     ensure!(
         verification.problems.is_empty(),
         "the backup is damaged:\n  {}\nThe cores upload new tables now. See 'When the backup is damaged' in docs/guides/backup.md",

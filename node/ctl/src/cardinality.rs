@@ -15,16 +15,16 @@ pub struct CardinalityArgs {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
     #[command(flatten)]
-    of: TenantArgs,
+    tenant_args: TenantArgs,
 }
 
-pub(crate) async fn run(CardinalityArgs { limit, of }: CardinalityArgs) -> Result<()> {
-    let request = GetCardinalityRequest { tenant: of.tenant, max_rows: limit };
-    let report = of.admin.call(async |core| core.get_cardinality(request).await).await?;
+pub(crate) async fn run(CardinalityArgs { limit, tenant_args }: CardinalityArgs) -> Result<()> {
+    let request = GetCardinalityRequest { tenant: tenant_args.tenant, max_rows: limit };
+    let report = tenant_args.admin.call(async |core| core.get_cardinality(request).await).await?;
     if !report.is_exact {
         eprintln!("Warning: some shards were not counted, or twice: see 'tributary ctl status'.");
     }
-    match of.admin.output {
+    match tenant_args.admin.output {
         Output::Json => print_json(&json!(report)),
         Output::Table => print_tables(report),
     }
@@ -56,7 +56,10 @@ fn print_tables(CardinalityReport { total, services, metrics, labels, .. }: Card
 fn cells(row: &CardinalityRow, total_bytes: u64) -> [String; 7] {
     let growth = |now: u64, before: u64| format!("{now} ({:+})", now as i64 - before as i64);
     let percent = |part: u64, whole: u64| format!("{:.0} %", 100.0 * part as f64 / whole as f64);
-    let limits = row.limits.iter().map(|of| format!("{} {}", of.name, percent(of.used, of.limit)));
+    let limits = row
+        .limits
+        .iter()
+        .map(|limit| format!("{} {}", limit.name, percent(limit.used, limit.limit)));
     let overflow = row.has_overflow.then(|| "overflow".into());
     let mut values = growth(row.values, row.values_yesterday);
     if row.label != row.name {
@@ -68,7 +71,7 @@ fn cells(row: &CardinalityRow, total_bytes: u64) -> [String; 7] {
         row.series.to_string(),
         if total_bytes == 0 { "-".into() } else { percent(row.bytes, total_bytes) },
         if row.label.is_empty() { "-".into() } else { values },
-        Vec::from_iter(limits.chain(overflow)).join(", "),
+        limits.chain(overflow).collect::<Vec<_>>().join(", "),
         row.setting.clone(),
     ]
 }

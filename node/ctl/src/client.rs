@@ -33,7 +33,7 @@ use crate::session_file::SessionFile;
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
 /// quorum.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
-/// How long the cores at several addresses have to show that they are fit.
+/// How long the cores at several addresses have to respond to the probe that chooses one of them.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_API_KEY";
@@ -64,16 +64,16 @@ pub struct AdminArgs {
     /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
-    /// Standard input can be read only once.
+    /// The API key that was given, cached because standard input can be read only once.
     #[arg(skip)]
     key: OnceLock<Option<String>>,
-    /// The position of the address that is in use.
+    /// The index of the address that is in use, among those in `address`.
     #[arg(skip)]
     chosen: AtomicUsize,
 }
 
-/// The folder of a core that was started in this one, or else that of a core which `install.sh` has
-/// installed.
+/// The default data folder: `./data` if a core was started in the current folder, or else the
+/// folder of a core which `install.sh` has installed.
 pub(crate) fn default_data() -> PathBuf {
     let [here, installed] = ["./data", "/var/lib/tributary"].map(PathBuf::from);
     if !here.exists() && installed.exists() { installed } else { here }
@@ -199,8 +199,10 @@ impl AdminArgs {
     }
 
     fn addresses(&self) -> impl Iterator<Item = &str> {
-        let all = self.address.split(',').map(str::trim);
-        all.map(|address| address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/'))
+        self.address
+            .split(',')
+            .map(str::trim)
+            .map(|address| address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/'))
     }
 
     fn ca(&self) -> Result<Option<TrustedCas>> {
@@ -240,9 +242,11 @@ impl AdminArgs {
         Ok((saved.expires_ms > SystemClock.now_ms()).then_some(saved.session))
     }
 
-    /// A file that exists, or that this user may not look at.
+    /// The path of a file in the data folder, if it exists, or if this user may not check whether
+    /// it does.
     fn in_data_folder(&self, name: &str) -> Option<PathBuf> {
-        Some(self.data.join(name)).filter(|file| file.try_exists().unwrap_or(true))
+        let file = self.data.join(name);
+        file.try_exists().unwrap_or(true).then_some(file)
     }
 }
 
@@ -254,7 +258,7 @@ fn is_fit(status: &StatusResponse) -> bool {
         && status.metadata.iter().flat_map(|group| &group.replicas).any(is_current)
 }
 
-/// The core does not accept the operator key, so asking again does not help.
+/// The error of a core that does not accept the credential. Retrying does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{0}. 'tributary ctl' takes its credential from --api-key-file, from {KEY_VARIABLE}, from 'tributary ctl login' until you log out, or else from the data folder that --data names. On the \

@@ -29,12 +29,12 @@ pub struct ExplainArgs {
     #[arg(long, value_name = "DURATION")]
     offset: Option<String>,
     #[command(flatten)]
-    of: TenantArgs,
+    tenant_args: TenantArgs,
 }
 
 pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
-    let ExplainArgs { service, from, to, labels, offset, of } = args;
-    let TenantArgs { tenant, admin } = &of;
+    let ExplainArgs { service, from, to, labels, offset, tenant_args } = args;
+    let TenantArgs { tenant, admin } = &tenant_args;
     let [start, end] = [from, to].map(|time_ms| time_ms.map(rfc3339::format));
     let given = [
         ("service", service.clone()),
@@ -45,7 +45,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     ];
     let parameters =
         given.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect();
-    let request = of.request(ExplainRequest { tenant: tenant.clone(), parameters })?;
+    let request = tenant_args.request(ExplainRequest { tenant: tenant.clone(), parameters })?;
     let answer: Value =
         serde_json::from_str(&admin.call(async |core| core.explain(request).await).await?.json)?;
     let [incidents, causes] =
@@ -54,7 +54,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let named = incidents.iter().find(|incident| incident["id"] == service);
     let service = named.and_then(|incident| incident["service"].as_str()).unwrap_or(service);
     let time = |time_ms: &Value| time_ms.as_i64().map(rfc3339::format);
-    let text = |of: &Value| escape_controls(of["text"].as_str().unwrap_or_default());
+    let text = |entry: &Value| escape_controls(entry["text"].as_str().unwrap_or_default());
     if let Some(offset) = offset
         && answer["offset"].is_null()
     {

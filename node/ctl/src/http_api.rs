@@ -22,7 +22,7 @@ use crate::client::{KEY_VARIABLE, default_data};
 pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// The time for which a request is retried.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// The user is told about a delay from this length on.
+/// The shortest delay before a retry about which the user is told.
 const LONG_DELAY: Duration = Duration::from_secs(4);
 const CORE_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -56,15 +56,15 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// `headers` are added to each request.
+    /// Creates the client for the HTTP API of a core. `headers` are added to each request.
     pub(crate) fn core(args: &CoreArgs, headers: &[(&'static str, &str)]) -> Result<Self> {
         let key = read_secret(args.api_key_file.as_deref(), KEY_VARIABLE)?
             .map(|key| ("authorization", format!("Bearer {key}")));
         let tenant = args.tenant.clone().map(|tenant| ("x-scope-orgid", tenant));
         let more = headers.iter().map(|(name, value)| (*name, (*value).to_owned()));
         let headers = key.into_iter().chain(tenant).chain(more);
-        let ca =
-            args.ca_file.clone().or(Some(args.data.join(CA_FILE)).filter(|file| file.exists()));
+        let in_data_folder = args.data.join(CA_FILE);
+        let ca = args.ca_file.clone().or_else(|| in_data_folder.exists().then_some(in_data_folder));
         let ca_file = ca.map(|file| file.display().to_string()).unwrap_or_default();
         let settings = EndpointSettings {
             headers: headers.map(|(name, value)| (name.into(), value)).collect(),
@@ -75,7 +75,8 @@ impl Server {
         Server::new(&args.url, settings, args)
     }
 
-    /// Another server. `config` is the file with its credentials.
+    /// Creates the client for another Prometheus-compatible server. `config` is the file with its
+    /// credentials.
     pub(crate) fn source(url: &str, config: Option<&Path>, args: &CoreArgs) -> Result<Self> {
         let settings = match config {
             Some(file) => {
@@ -102,8 +103,8 @@ impl Server {
         })
     }
 
-    /// Sends a request to a path below `/api/v1`. The last response of a server that stays busy is
-    /// returned.
+    /// Sends a request to a path below `/api/v1`, and retries with a backoff while the server is
+    /// busy or down. The last response of a server that stays busy is returned.
     pub(crate) async fn ask<'a>(&'a self, request: impl Fn() -> Request<'a>) -> Result<Response> {
         let url = format!("{}{}", self.url, request().path);
         let began = Instant::now();

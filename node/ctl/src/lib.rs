@@ -105,7 +105,7 @@ pub enum Command {
     Upgrade(upgrade::UpgradeCommand),
 }
 
-/// Returns the exit code.
+/// Runs a command of `tributary ctl`, and returns the exit code.
 pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
     Box::pin(async move {
         let done = match command {

@@ -17,7 +17,8 @@ macro_rules! eprintln {
     ($($arguments:tt)*) => { std::eprintln!("{}", $crate::output::escaped(&format!($($arguments)*))) };
 }
 
-/// Keeps tabs and the ends of lines, so that a file stays as it is. JSON stays valid.
+/// Escapes the control characters in a text, except for tabs and the ends of lines, so that a
+/// printed file stays as it is. JSON stays valid.
 pub(crate) fn escaped(text: &str) -> String {
     let escape_piece = |piece: &str| {
         let content =

@@ -12,7 +12,8 @@ use crate::client::{Output, print_json};
 use crate::rules::{TenantArgs, time_ms};
 use crate::table::size;
 
-/// The values that a read may have decoded: their fields in its counts, and their names.
+/// The kinds of values that a read may have decoded: the field in its `counts`, and the name that
+/// is printed.
 const DECODED: [(&str, &str); 6] = [
     ("windows", "windows"),
     ("fiveMinuteSums", "five-minute sums"),
@@ -37,10 +38,10 @@ pub struct PlanArgs {
     #[arg(long, value_name = "DURATION", default_value = "1m", requires = "from")]
     step: String,
     #[command(flatten)]
-    of: TenantArgs,
+    tenant_args: TenantArgs,
 }
 
-pub(crate) async fn run(PlanArgs { query, from, to, step, of }: PlanArgs) -> Result<()> {
+pub(crate) async fn run(PlanArgs { query, from, to, step, tenant_args }: PlanArgs) -> Result<()> {
     let end = rfc3339::format(to.unwrap_or_else(|| SystemClock.now_ms()));
     let mut parameters = vec![("query", query)];
     match from {
@@ -50,21 +51,24 @@ pub(crate) async fn run(PlanArgs { query, from, to, step, of }: PlanArgs) -> Res
         None => parameters.push(("time", end)),
     }
     let parameters = parameters.into_iter().map(|(name, value)| (name.into(), value)).collect();
-    let request = of.request(PlanQueryRequest { tenant: of.tenant.clone(), parameters })?;
-    let planned = of.admin.call(async |core| core.plan_query(request).await).await?;
+    let request =
+        tenant_args.request(PlanQueryRequest { tenant: tenant_args.tenant.clone(), parameters })?;
+    let planned = tenant_args.admin.call(async |core| core.plan_query(request).await).await?;
     let stats: Value = serde_json::from_str(&planned.json)?;
-    match of.admin.output {
+    match tenant_args.admin.output {
         Output::Json => print_json(&stats),
         Output::Table => {
-            lines(&stats).iter().for_each(|line| println!("{}", escape_controls(line)));
+            for line in lines(&stats) {
+                println!("{}", escape_controls(&line));
+            }
         }
     }
     Ok(())
 }
 
-/// Each step of the plan, and below a scan what it has read.
+/// Formats a query's plan: one line for each step, and below each scan what it has read.
 fn lines(stats: &Value) -> Vec<String> {
-    let list = |of: &Value| of.as_array().cloned().unwrap_or_default();
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let reads = list(&stats["report"]["reads"]);
     let mut lines = Vec::new();
     for step in list(&stats["plan"]) {

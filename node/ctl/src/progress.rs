@@ -12,8 +12,8 @@ use crate::table::{size, time};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const PRINT_EVERY: Duration = Duration::from_secs(2);
-/// The beginning of the estimate at the end of a line. A change of the estimate alone is no
-/// progress.
+/// The text that begins the estimated time at the end of a progress line. A change of the estimate
+/// alone is no progress.
 const ESTIMATE: &str = "; about ";
 
 /// After this time without progress, the warnings of the status are printed, since they usually
@@ -30,7 +30,7 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    pub(crate) fn of(status: &StatusResponse) -> Self {
+    pub(crate) fn from_status(status: &StatusResponse) -> Self {
         Backlog {
             shards: status.shards.iter().filter(|shard| !shard.is_settled()).count(),
             bytes: status.shards.iter().map(|shard| shard.bytes_to_copy).sum(),
@@ -53,7 +53,7 @@ pub(crate) async fn wait_until(
     let mut most = Backlog::default();
     let mut most_at = Instant::now();
     follow(admin, |status| {
-        let backlog = Backlog::of(status);
+        let backlog = Backlog::from_status(status);
         if backlog.shards > most.shards {
             most = backlog;
             most_at = Instant::now();
@@ -66,13 +66,13 @@ pub(crate) async fn wait_until(
         );
         for core in &status.cores {
             let state = core.phase().leaving().or(given(&core.problem).map(|_| "unreachable"));
-            line.extend(state.map(|state| format!("; {} is {state}", core.name)));
+            if let Some(state) = state {
+                line += &format!("; {} is {state}", core.name);
+            }
         }
-        line.extend(
-            backlog
-                .time_left(most, most_at.elapsed())
-                .map(|left| format!("{ESTIMATE}{} more", time(left.as_secs() + 1))),
-        );
+        if let Some(left) = backlog.time_left(most, most_at.elapsed()) {
+            line += &format!("{ESTIMATE}{} more", time(left.as_secs() + 1));
+        }
         (!is_done(status)).then_some(line)
     })
     .await
@@ -96,7 +96,9 @@ pub(crate) async fn follow(
             printed = line;
             print_next = Instant::now() + PRINT_EVERY;
         } else if Instant::now() >= print_next + STUCK_AFTER {
-            status.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}."));
+            for warning in &status.warnings {
+                eprintln!("Warning: {warning}.");
+            }
             print_next = Instant::now();
         }
         sleep(ASK_EVERY).await;

@@ -28,18 +28,20 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Vec<(FileChange, usize)>> {
 }
 
 pub(crate) async fn test(paths: &[PathBuf]) -> Result<()> {
-    let mut all = 0;
+    let mut total = 0;
     let mut failed = 0;
     for path in paths {
         let outcomes = run_tests(path).await.with_context(|| path.display().to_string())?;
         for TestOutcome { name, failures } in outcomes {
-            all += 1;
+            total += 1;
             failed += usize::from(!failures.is_empty());
-            failures.iter().for_each(|failure| eprintln!("{}, {name}: {failure}", path.display()));
+            for failure in &failures {
+                eprintln!("{}, {name}: {failure}", path.display());
+            }
         }
     }
-    ensure!(failed == 0, "tests that failed: {failed} of {all}");
-    println!("tests that passed: {all} of {all}");
+    ensure!(failed == 0, "tests that failed: {failed} of {total}");
+    println!("tests that passed: {total} of {total}");
     Ok(())
 }
 

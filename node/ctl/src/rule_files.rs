@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use tributary_rules::FileChange;
 
-/// The name of a file is its path as it was given.
+/// Reads a rule file. Its name is its path as it was given, without a leading `./`.
 pub(crate) fn read_file(path: &Path) -> Result<FileChange> {
     let text =
         std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;

@@ -48,7 +48,7 @@ pub enum RuleCommand {
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
         #[command(flatten)]
-        of: TenantArgs,
+        tenant_args: TenantArgs,
     },
     /// Lists the rule groups, their errors, and the periods that need a backfill
     List(TenantArgs),
@@ -56,14 +56,14 @@ pub enum RuleCommand {
     Show {
         file: String,
         #[command(flatten)]
-        of: TenantArgs,
+        tenant_args: TenantArgs,
     },
     /// Deletes rule files. The series that they have recorded are kept
     Delete {
         #[arg(value_name = "FILE", required = true)]
         files: Vec<String>,
         #[command(flatten)]
-        of: TenantArgs,
+        tenant_args: TenantArgs,
     },
     /// Evaluates recording rules over a past time range in the background, and replaces recorded
     /// values that differ
@@ -102,86 +102,99 @@ pub struct BackfillArgs {
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
-    of: TenantArgs,
+    tenant_args: TenantArgs,
 }
 
 pub(crate) async fn run(command: RuleCommand) -> Result<()> {
     match command {
-        RuleCommand::Apply { files, of } => {
-            let TenantArgs { tenant, admin } = &of;
+        RuleCommand::Apply { files, tenant_args } => {
+            let TenantArgs { tenant, admin } = &tenant_args;
             let files = check(&files).context("no file was applied")?;
-            let lines = String::from_iter(files.iter().map(|(file, rules)| {
-                format!("applied {} to the tenant {tenant} (rules: {rules})\n", file.name)
-            }));
-            let names = Vec::from_iter(files.iter().map(|(file, _)| file.name.clone()));
+            let lines: String = files
+                .iter()
+                .map(|(file, rules)| {
+                    format!("applied {} to the tenant {tenant} (rules: {rules})\n", file.name)
+                })
+                .collect();
+            let names: Vec<_> = files.iter().map(|(file, _)| file.name.clone()).collect();
             let files = files
                 .into_iter()
                 .map(|(file, _)| RuleFile { name: file.name, yaml: file.text })
                 .collect();
-            let request = of.request(ApplyRulesRequest { tenant: tenant.clone(), files })?;
+            let request =
+                tenant_args.request(ApplyRulesRequest { tenant: tenant.clone(), files })?;
             admin.call(async |core| core.apply_rules(request).await).await?;
             match admin.output {
                 Output::Json => print_json(&json!({ "applied": names })),
                 Output::Table => print!("{lines}"),
             }
         }
-        RuleCommand::List(of) => match (list(&of).await?, of.admin.output) {
-            (ListRulesResponse { groups, backfills, unreadable }, Output::Json) => {
-                print_json(&json!({
-                    "unreadable": unreadable,
-                    "groups": Vec::from_iter(groups.iter().map(group_to_json)),
-                    "backfills": Vec::from_iter(backfills.iter().map(backfill_to_json)),
-                }));
+        RuleCommand::List(tenant_args) => {
+            match (list(&tenant_args).await?, tenant_args.admin.output) {
+                (ListRulesResponse { groups, backfills, unreadable }, Output::Json) => {
+                    print_json(&json!({
+                        "unreadable": unreadable,
+                        "groups": groups.iter().map(group_to_json).collect::<Vec<_>>(),
+                        "backfills": backfills.iter().map(backfill_to_json).collect::<Vec<_>>(),
+                    }));
+                }
+                (answer, Output::Table) => print_list(&answer),
             }
-            (answer, Output::Table) => print_list(&answer),
-        },
-        RuleCommand::Show { file, of } => {
-            let request =
-                of.request(GetRuleFileRequest { tenant: of.tenant.clone(), name: file })?;
-            let file = of.admin.call(async |core| core.get_rule_file(request).await).await?;
-            print_file(&file.yaml, of.admin.output)?;
         }
-        RuleCommand::Delete { files, of } => {
+        RuleCommand::Show { file, tenant_args } => {
+            let request = tenant_args
+                .request(GetRuleFileRequest { tenant: tenant_args.tenant.clone(), name: file })?;
+            let file =
+                tenant_args.admin.call(async |core| core.get_rule_file(request).await).await?;
+            print_file(&file.yaml, tenant_args.admin.output)?;
+        }
+        RuleCommand::Delete { files, tenant_args } => {
             let names = files.iter().map(|file| file.trim_start_matches("./").into()).collect();
-            let request = of.request(DeleteRulesRequest { tenant: of.tenant.clone(), names })?;
-            of.admin.call(async |core| core.delete_rules(request).await).await?;
-            match of.admin.output {
+            let request = tenant_args
+                .request(DeleteRulesRequest { tenant: tenant_args.tenant.clone(), names })?;
+            tenant_args.admin.call(async |core| core.delete_rules(request).await).await?;
+            match tenant_args.admin.output {
                 Output::Json => print_json(&json!({ "deleted": files })),
-                Output::Table => files.iter().for_each(|file| println!("deleted {file}")),
+                Output::Table => {
+                    for file in &files {
+                        println!("deleted {file}");
+                    }
+                }
             }
         }
         RuleCommand::Backfill(args) => backfill(args).await?,
         RuleCommand::Check { files } => {
-            check(&files)?
-                .iter()
-                .for_each(|(file, rules)| println!("{} is valid (rules: {rules})", file.name));
+            for (file, rules) in check(&files)? {
+                println!("{} is valid (rules: {rules})", file.name);
+            }
         }
         RuleCommand::Test { files } => test(&files).await?,
     }
     Ok(())
 }
 
-async fn list(of: &TenantArgs) -> Result<ListRulesResponse> {
-    let request = of.request(RulesOfTenant { tenant: of.tenant.clone() })?;
-    of.admin.call(async |core| core.list_rules(request).await).await
+async fn list(tenant_args: &TenantArgs) -> Result<ListRulesResponse> {
+    let request = tenant_args.request(RulesOfTenant { tenant: tenant_args.tenant.clone() })?;
+    tenant_args.admin.call(async |core| core.list_rules(request).await).await
 }
 
 async fn backfill(
-    BackfillArgs { from, to, file, group, rule, wait, of }: BackfillArgs,
+    BackfillArgs { from, to, file, group, rule, wait, tenant_args }: BackfillArgs,
 ) -> Result<()> {
     let [file, group, rule] = [file, group, rule].map(Option::unwrap_or_default);
     let request = BackfillRequest {
-        tenant: of.tenant.clone(),
+        tenant: tenant_args.tenant.clone(),
         file,
         group,
         rule,
         from_ms: from,
         to_ms: to.unwrap_or(i64::MAX),
     };
-    let mut status = of.admin.call(async |core| core.start_backfill(request).await).await?;
+    let mut status =
+        tenant_args.admin.call(async |core| core.start_backfill(request).await).await?;
     while wait && !status.is_finished {
         tokio::time::sleep(PROGRESS_EVERY).await;
-        let all = match list(&of).await {
+        let backfills = match list(&tenant_args).await {
             Err(error) if error.is::<Denied>() => return Err(error),
             // The core may be restarting.
             answer => answer.unwrap_or_default().backfills,
@@ -189,13 +202,13 @@ async fn backfill(
         let is_same = |other: &BackfillStatus| {
             (other.ordered_ms, &other.request) == (status.ordered_ms, &status.request)
         };
-        let Some(latest) = all.into_iter().find(is_same) else { continue };
+        let Some(latest) = backfills.into_iter().find(is_same) else { continue };
         if latest.permille / 100 > status.permille / 100 && !latest.is_finished {
             eprintln!("{} % done", latest.permille / 10);
         }
         status = latest;
     }
-    match of.admin.output {
+    match tenant_args.admin.output {
         Output::Json => print_json(&backfill_to_json(&status)),
         Output::Table if wait => print_backfill(&status),
         Output::Table => println!(
@@ -234,12 +247,14 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
         ]
     };
     print!("{}", table([header].into_iter().chain(groups.iter().map(row)).collect()));
-    unreadable.iter().for_each(|error| println!("Error: {error}"));
+    for error in unreadable {
+        println!("Error: {error}");
+    }
     let mut gaps = BTreeMap::<_, Vec<&str>>::new();
     for group in groups {
-        group.errors.iter().for_each(|error| {
+        for error in &group.errors {
             println!("Error in the rule group {} of {}: {error}", group.name, group.file);
-        });
+        }
         for RuleGap { from_ms, to_ms, reason } in &group.gaps {
             gaps.entry((*from_ms, *to_ms, reason)).or_default().push(&group.name);
         }
@@ -257,10 +272,11 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
             rfc3339::format(*from_ms)
         );
     }
-    backfills
-        .iter()
-        .filter(|backfill| !backfill.is_finished || !backfill.errors.is_empty())
-        .for_each(print_backfill);
+    for backfill in backfills {
+        if !backfill.is_finished || !backfill.errors.is_empty() {
+            print_backfill(backfill);
+        }
+    }
 }
 
 pub(crate) fn print_file(yaml: &str, output: Output) -> Result<()> {
@@ -283,7 +299,9 @@ fn print_backfill(status: &BackfillStatus) {
     if !late_edges.is_empty() {
         println!("  It was started by the late data of {}.", late_edges.join(", "));
     }
-    errors.iter().for_each(|error| println!("  It skipped {error}"));
+    for error in errors {
+        println!("  It skipped {error}");
+    }
 }
 
 fn group_to_json(group: &RuleGroupStatus) -> Value {
@@ -299,7 +317,7 @@ fn group_to_json(group: &RuleGroupStatus) -> Value {
         "firing": group.firing,
         "pending": group.pending,
         "errors": group.errors,
-        "gaps": Vec::from_iter(group.gaps.iter().map(gap)),
+        "gaps": group.gaps.iter().map(gap).collect::<Vec<_>>(),
     })
 }
 
@@ -321,8 +339,11 @@ fn backfill_to_json(status: &BackfillStatus) -> Value {
 }
 
 pub(crate) fn time_ms(text: &str) -> Result<i64, String> {
-    let time_ms =
-        rfc3339::parse(text).or_else(|| Some(SystemClock.now_ms() - parse_duration(text).ok()?));
-    time_ms
-        .ok_or_else(|| "give a duration such as 30d, or a time such as 2026-01-02T15:04:05Z".into())
+    if let Some(time_ms) = rfc3339::parse(text) {
+        return Ok(time_ms);
+    }
+    match parse_duration(text) {
+        Ok(before_ms) => Ok(SystemClock.now_ms() - before_ms),
+        Err(_) => Err("give a duration such as 30d, or a time such as 2026-01-02T15:04:05Z".into()),
+    }
 }

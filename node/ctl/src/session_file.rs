@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use tributary_admin_proto::UserSession;
 use tributary_runtime::{Clock, SystemClock};
 
-/// It is locked while it is open, since many providers accept each refresh token only once.
+/// The open file with a user's session. It is locked while it is open, since many providers accept
+/// each refresh token only once.
 pub(crate) struct SessionFile {
     path: PathBuf,
     file: File,
@@ -23,9 +24,10 @@ pub(crate) struct SavedSession {
 }
 
 impl SessionFile {
-    /// Returns `None` if the user has not signed in at this address.
+    /// Opens and reads the session file for an address. Returns `None` if the user has not signed
+    /// in there.
     pub(crate) fn find(address: &str) -> Result<Option<(Self, SavedSession)>> {
-        if !path_of(address).is_some_and(|path| path.exists()) {
+        if !session_path(address).is_some_and(|path| path.exists()) {
             return Ok(None);
         }
         let opened = Self::open(address)?;
@@ -33,7 +35,7 @@ impl SessionFile {
     }
 
     pub(crate) fn open(address: &str) -> Result<Self> {
-        let path = path_of(address).context("a session needs HOME or XDG_CONFIG_HOME")?;
+        let path = session_path(address).context("a session needs HOME or XDG_CONFIG_HOME")?;
         let open = || {
             std::fs::create_dir_all(path.with_file_name(""))?;
             let mut options = OpenOptions::new();
@@ -62,9 +64,11 @@ impl SessionFile {
     }
 }
 
-fn path_of(address: &str) -> Option<PathBuf> {
+fn session_path(address: &str) -> Option<PathBuf> {
     let given = std::env::var_os("XDG_CONFIG_HOME").filter(|folder| !folder.is_empty());
-    let folder =
-        given.map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".config")))?;
+    let folder = match given {
+        Some(folder) => PathBuf::from(folder),
+        None => std::env::home_dir()?.join(".config"),
+    };
     Some(folder.join("tributary/sessions").join(address.replace('/', "_") + ".json"))
 }

@@ -20,7 +20,7 @@ pub enum SloCommand {
     Apply {
         file: PathBuf,
         #[command(flatten)]
-        of: TenantArgs,
+        tenant_args: TenantArgs,
     },
     /// Prints the objectives as a file that `apply` reads. The web UI and /api/v1/slos show the
     /// budgets
@@ -29,20 +29,24 @@ pub enum SloCommand {
 
 pub(crate) async fn run(command: SloCommand) -> Result<()> {
     match command {
-        SloCommand::Apply { file, of } => {
+        SloCommand::Apply { file, tenant_args } => {
             let yaml = read_file(&file)?.text;
-            let request = of.request(ObjectivesFile { tenant: of.tenant.clone(), yaml })?;
-            let applied = of.admin.call(async |core| core.apply_objectives(request).await).await;
+            let request =
+                tenant_args.request(ObjectivesFile { tenant: tenant_args.tenant.clone(), yaml })?;
+            let applied =
+                tenant_args.admin.call(async |core| core.apply_objectives(request).await).await;
             applied.with_context(|| format!("{} was not applied", file.display()))?;
-            match of.admin.output {
+            match tenant_args.admin.output {
                 Output::Json => print_json(&json!({ "applied": [file.to_string_lossy()] })),
                 Output::Table => println!("applied {}", file.display()),
             }
         }
-        SloCommand::Show(of) => {
-            let request = of.request(RulesOfTenant { tenant: of.tenant.clone() })?;
-            let yaml = of.admin.call(async |core| core.get_objectives(request).await).await?.yaml;
-            print_file(if yaml.is_empty() { DEFAULTS } else { &yaml }, of.admin.output)?;
+        SloCommand::Show(tenant_args) => {
+            let request =
+                tenant_args.request(RulesOfTenant { tenant: tenant_args.tenant.clone() })?;
+            let yaml =
+                tenant_args.admin.call(async |core| core.get_objectives(request).await).await?.yaml;
+            print_file(if yaml.is_empty() { DEFAULTS } else { &yaml }, tenant_args.admin.output)?;
         }
     }
     Ok(())

@@ -44,10 +44,10 @@ pub(crate) fn printable(name: &str) -> String {
     if name.is_empty() { "(no name)".into() } else { escape_controls(name) }
 }
 
-/// Aligns columns to the left.
+/// Formats rows as a table whose columns are aligned to the left.
 pub(crate) fn table<const N: usize>(rows: Vec<[String; N]>) -> String {
-    let rows =
-        Vec::from_iter(rows.iter().map(|row| row.each_ref().map(|cell| escape_controls(cell))));
+    let rows: Vec<_> =
+        rows.iter().map(|row| row.each_ref().map(|cell| escape_controls(cell))).collect();
     let mut widths = [0; N];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {

@@ -17,21 +17,21 @@ pub enum TemplateCommand {
         #[arg(long)]
         service: Option<String>,
         #[command(flatten)]
-        of: TenantArgs,
+        tenant_args: TenantArgs,
     },
     /// Makes templates apply in any case, such as 'GET /users/*'. One without a wildcard keeps a name
     Pin {
         #[arg(value_name = "TEMPLATE", required = true)]
         templates: Vec<String>,
         #[command(flatten)]
-        of: ServiceArgs,
+        service_args: ServiceArgs,
     },
     /// Stops templates from applying, and from being learned again
     Reject {
         #[arg(value_name = "TEMPLATE", required = true)]
         templates: Vec<String>,
         #[command(flatten)]
-        of: ServiceArgs,
+        service_args: ServiceArgs,
     },
     /// Rejects a template, and pins others in its place
     Correct {
@@ -39,7 +39,7 @@ pub enum TemplateCommand {
         #[arg(required = true)]
         right: Vec<String>,
         #[command(flatten)]
-        of: ServiceArgs,
+        service_args: ServiceArgs,
     },
     /// Removes templates from the list, also pinned and rejected ones. They can be learned again
     Delete {
@@ -49,7 +49,7 @@ pub enum TemplateCommand {
         #[arg(long, conflicts_with = "templates")]
         all: bool,
         #[command(flatten)]
-        of: ServiceArgs,
+        service_args: ServiceArgs,
     },
 }
 
@@ -65,19 +65,26 @@ pub struct ServiceArgs {
 pub(crate) async fn run(command: TemplateCommand) -> Result<()> {
     let nothing = ChangeTemplatesRequest::default();
     match command {
-        TemplateCommand::List { service, of } => list(service, of).await,
-        TemplateCommand::Pin { templates, of } => {
-            change(of, ChangeTemplatesRequest { pin: templates, ..nothing }).await
+        TemplateCommand::List { service, tenant_args } => list(service, tenant_args).await,
+        TemplateCommand::Pin { templates, service_args } => {
+            change(service_args, ChangeTemplatesRequest { pin: templates, ..nothing }).await
         }
-        TemplateCommand::Reject { templates, of } => {
-            change(of, ChangeTemplatesRequest { reject: templates, ..nothing }).await
+        TemplateCommand::Reject { templates, service_args } => {
+            change(service_args, ChangeTemplatesRequest { reject: templates, ..nothing }).await
         }
-        TemplateCommand::Correct { wrong, right, of } => {
-            change(of, ChangeTemplatesRequest { reject: vec![wrong], pin: right, ..nothing }).await
+        TemplateCommand::Correct { wrong, right, service_args } => {
+            change(
+                service_args,
+                ChangeTemplatesRequest { reject: vec![wrong], pin: right, ..nothing },
+            )
+            .await
         }
-        TemplateCommand::Delete { templates, all, of } => {
-            change(of, ChangeTemplatesRequest { delete: templates, deletes_all: all, ..nothing })
-                .await
+        TemplateCommand::Delete { templates, all, service_args } => {
+            change(
+                service_args,
+                ChangeTemplatesRequest { delete: templates, deletes_all: all, ..nothing },
+            )
+            .await
         }
     }
 }
@@ -107,8 +114,8 @@ async fn list(service: Option<String>, TenantArgs { tenant, admin }: TenantArgs)
     Ok(())
 }
 
-async fn change(of: ServiceArgs, changes: ChangeTemplatesRequest) -> Result<()> {
-    let ServiceArgs { service, tenant: TenantArgs { tenant, admin } } = of;
+async fn change(service_args: ServiceArgs, changes: ChangeTemplatesRequest) -> Result<()> {
+    let ServiceArgs { service, tenant: TenantArgs { tenant, admin } } = service_args;
     let request = ChangeTemplatesRequest { tenant, service: service.clone(), ..changes };
     let ChangeTemplatesRequest { pin, reject, delete, .. } = request.clone();
     let changed = admin.call(async |core| core.change_templates(request).await).await?;
@@ -116,7 +123,9 @@ async fn change(of: ServiceArgs, changes: ChangeTemplatesRequest) -> Result<()> 
         Output::Json => print_json(&json!({ "service": service, "behind": changed.behind })),
         Output::Table => {
             for (verb, texts) in [("deleted", delete), ("rejected", reject), ("pinned", pin)] {
-                texts.iter().for_each(|text| println!("{verb} {text}"));
+                for text in texts {
+                    println!("{verb} {text}");
+                }
             }
             println!("The change applies to new spans whose service.name is {service:?}.");
         }

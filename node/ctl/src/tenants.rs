@@ -119,7 +119,8 @@ async fn apply(files: &[PathBuf], force: bool, admin: &AdminArgs) -> Result<()> 
     Ok(())
 }
 
-/// Imported prices are easily missing in a file that was written by hand.
+/// Warns if applying a tenant's file would remove all its prices. Imported prices are easily
+/// missing in a file that was written by hand.
 async fn warn_of_removed_prices(mut new: TenantFile, admin: &AdminArgs) {
     let name = new.name();
     let request = GetTenantRequest { name: name.to_string() };
@@ -145,7 +146,8 @@ pub(crate) fn read(file: &Path) -> std::io::Result<String> {
     }
 }
 
-/// A core of a later release may send fields that this build does not know.
+/// Converts a tenant's file to JSON without checking it, since a core of a later release may send
+/// fields that this build does not know.
 fn file_to_json(yaml: &str) -> Result<serde_json::Value> {
     Ok(serde_saphyr::from_str(yaml)?)
 }
@@ -153,14 +155,14 @@ fn file_to_json(yaml: &str) -> Result<serde_json::Value> {
 fn to_json(tenant: &TenantStatus) -> serde_json::Value {
     let total = tenant.total.clone().unwrap_or_default();
     let highest = tenant.highest.clone().unwrap_or_default();
-    let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| json!({ "total": field(&total), "highest": field(&highest), "limit": limit });
+    let usage = |field: fn(&TenantUse) -> f64, limit: Option<u64>| json!({ "total": field(&total), "highest": field(&highest), "limit": limit });
     json!({
         "name": tenant.name,
         "revision": tenant.revision,
         "keys": tenant.keys,
-        "spans_per_second": of(|used| used.spans_per_second, tenant.spans_per_second_limit),
-        "samples_per_second": of(|used| used.samples_per_second, tenant.samples_per_second_limit),
-        "concurrent_queries": of(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
+        "spans_per_second": usage(|used| used.spans_per_second, tenant.spans_per_second_limit),
+        "samples_per_second": usage(|used| used.samples_per_second, tenant.samples_per_second_limit),
+        "concurrent_queries": usage(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
         "label_sets": { "total": tenant.label_sets, "limit": tenant.label_sets_limit, "full": tenant.is_full },
         "cpus": total.cpus,
         "memory_bytes": total.memory_bytes,
@@ -188,23 +190,26 @@ fn print_table(tenants: &[TenantStatus]) {
     let row = |tenant: &TenantStatus| {
         let total = tenant.total.clone().unwrap_or_default();
         let highest = tenant.highest.clone().unwrap_or_default();
-        let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| match limit {
+        let usage = |field: fn(&TenantUse) -> f64, limit: Option<u64>| match limit {
             Some(limit) => {
                 format!("{:.0} (busiest node: {:.0} of {limit})", field(&total), field(&highest))
             }
             None => format!("{:.0}", field(&total)),
         };
         let limit = tenant.label_sets_limit.map(|limit| format!(" of {limit}")).unwrap_or_default();
-        let [cpu, memory, disk] = resources.map(|(amount, of_all)| {
-            format!("{:.1}%", if of_all > 0.0 { 100.0 * amount(&total) / of_all } else { 0.0 })
+        let [cpu, memory, disk] = resources.map(|(amount, cluster_total)| {
+            format!(
+                "{:.1}%",
+                if cluster_total > 0.0 { 100.0 * amount(&total) / cluster_total } else { 0.0 }
+            )
         });
         [
             tenant.name.clone(),
             tenant.keys.to_string(),
-            of(|used| used.spans_per_second, tenant.spans_per_second_limit),
-            of(|used| used.samples_per_second, tenant.samples_per_second_limit),
+            usage(|used| used.spans_per_second, tenant.spans_per_second_limit),
+            usage(|used| used.samples_per_second, tenant.samples_per_second_limit),
             format!("{}{limit}{}", tenant.label_sets, if tenant.is_full { ", full" } else { "" }),
-            of(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
+            usage(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
             cpu,
             memory,
             disk,

@@ -1,5 +1,7 @@
 //! `tributary ctl edge`.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, Result};
 use clap::Subcommand;
 use serde_json::json;
@@ -98,12 +100,12 @@ async fn change_scope(edge: String, changes: ScopeArgs, admin: AdminArgs) -> Res
     let EdgeStatus { name, region, mut scope, .. } = known
         .with_context(|| format!("there is no edge {edge:?}: see 'tributary ctl edge list'"))?;
     // The first scope of an edge keeps it in its region.
-    let present = read_scope(scope.as_ref()).unwrap_or_else(|| EdgeScope {
-        labels: (!region.is_empty())
-            .then(|| (EdgeScope::REGION.into(), region))
-            .into_iter()
-            .collect(),
-        ..EdgeScope::default()
+    let present = read_scope(scope.as_ref()).unwrap_or_else(|| {
+        let mut labels = BTreeMap::new();
+        if !region.is_empty() {
+            labels.insert(EdgeScope::REGION.into(), region);
+        }
+        EdgeScope { labels, ..EdgeScope::default() }
     });
     let mut behind = Vec::new();
     if let Some(wanted) = changes.applied_to(present.clone()) {
@@ -138,7 +140,7 @@ async fn change_scope(edge: String, changes: ScopeArgs, admin: AdminArgs) -> Res
 
 fn print_edges(edges: &[EdgeStatus], output: Output) {
     if output == Output::Json {
-        return print_json(&json!(Vec::from_iter(edges.iter().map(edge_to_json))));
+        return print_json(&json!(edges.iter().map(edge_to_json).collect::<Vec<_>>()));
     }
     let header = [
         "NAME",
@@ -161,7 +163,7 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
             (false, reported_ms) => format!("unreachable, last seen {}", age(reported_ms)),
         };
         let EdgeStatus { name, region, id, .. } = edge.clone();
-        let live_link = edge.link.filter(|_| edge.is_connected);
+        let live_link = if edge.is_connected { edge.link } else { None };
         let link = live_link.map_or("-".to_owned(), |link| {
             let transport = if link.is_tcp { "TCP" } else { "QUIC" };
             format!("{transport}, {} ms", link.round_trip_us.div_ceil(1000))

@@ -26,9 +26,15 @@ pub(crate) async fn run(command: LossCommand) -> Result<()> {
         LossCommand::List(admin) => {
             let losses = admin.status().await?.losses;
             match admin.output {
-                Output::Json => print_json(&json!(Vec::from_iter(losses.iter().map(loss_to_json)))),
+                Output::Json => {
+                    print_json(&json!(losses.iter().map(loss_to_json).collect::<Vec<_>>()));
+                }
                 Output::Table if losses.is_empty() => println!("No loss of data is known."),
-                Output::Table => losses.iter().for_each(print_loss),
+                Output::Table => {
+                    for loss in &losses {
+                        print_loss(loss);
+                    }
+                }
             }
         }
         LossCommand::Acknowledge { id, admin } => {

@@ -1,7 +1,5 @@
 //! The options by which `tributary ctl edge token` and `edge scope` describe the scope of an edge.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use tributary_access::stored::Field;
 use tributary_config::Size;
@@ -28,13 +26,15 @@ pub struct ScopeArgs {
 }
 
 impl ScopeArgs {
-    /// Changes what the options name. Returns `None` if there are none.
+    /// Returns `scope` with the changes that these options name, or `None` if no option is given.
     pub(crate) fn applied_to(self, mut scope: EdgeScope) -> Option<EdgeScope> {
         if self == ScopeArgs::default() {
             return None;
         }
-        if self.all_tenants || !self.tenants.is_empty() {
-            scope.tenants = (!self.all_tenants).then(|| BTreeSet::from_iter(self.tenants));
+        if self.all_tenants {
+            scope.tenants = None;
+        } else if !self.tenants.is_empty() {
+            scope.tenants = Some(self.tenants.into_iter().collect());
         }
         scope.labels.extend(self.labels);
         scope.labels.retain(|_, value| !value.is_empty());
@@ -47,7 +47,7 @@ pub(crate) fn read_scope(scope: Option<&node::EdgeScope>) -> Option<EdgeScope> {
     EdgeScope::from_field(scope?.clone())
 }
 
-/// The cell of a table.
+/// Describes the scope of an edge in a few words, for a cell of a table.
 pub(crate) fn describe(scope: Option<&node::EdgeScope>) -> String {
     read_scope(scope).map_or("all tenants; not confined".into(), |scope| scope.to_string())
 }

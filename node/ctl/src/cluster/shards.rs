@@ -72,7 +72,7 @@ async fn rebuild(request: RebuildShardsRequest, admin: AdminArgs) -> Result<()> 
         (left > 0).then(|| format!("shards left: {left} of {}", cores.len()))
     })
     .await?;
-    let shards = Vec::from_iter(cores.into_keys());
+    let shards: Vec<_> = cores.into_keys().collect();
     match admin.output {
         Output::Json => print_json(&json!({ "rebuilt": shards })),
         Output::Table if shards.is_empty() => {

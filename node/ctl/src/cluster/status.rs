@@ -23,7 +23,8 @@ pub struct StatusArgs {
     admin: AdminArgs,
 }
 
-/// Returns the exit code. The codes 1 and 2 mean that the command has failed or is malformed.
+/// Prints the cluster status, and returns the exit code for its health. The codes 1 and 2 are not
+/// used, since they mean that the command has failed or is malformed.
 pub(crate) async fn run(StatusArgs { wait, strict, admin }: StatusArgs) -> Result<u8> {
     let status =
         if wait { wait_until(&admin, has_recovered).await? } else { admin.status().await? };
@@ -36,7 +37,8 @@ pub(crate) async fn run(StatusArgs { wait, strict, admin }: StatusArgs) -> Resul
     })
 }
 
-/// Whether nothing is left that passes by itself, such as the probation of a core that was slow.
+/// Whether the cluster is settled and no longer degraded, so that no condition is left that passes
+/// by itself, such as the probation of a core that was slow.
 fn has_recovered(status: &StatusResponse) -> bool {
     status.is_settled() && status.health().level != HealthLevel::Degraded
 }
@@ -68,11 +70,15 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
         println!("{}", table_of_cores(status));
     }
     let health = status.health();
-    health.problems.iter().for_each(|problem| println!("{problem}"));
-    if let bytes @ 1.. = Backlog::of(status).bytes {
+    for problem in &health.problems {
+        println!("{problem}");
+    }
+    if let bytes @ 1.. = Backlog::from_status(status).bytes {
         println!("There are {} to copy. --wait shows the progress.", size(bytes));
     }
-    status.warnings.iter().for_each(|warning| println!("Warning: {warning}."));
+    for warning in &status.warnings {
+        println!("Warning: {warning}.");
+    }
     let has_diverged = status.raft_groups().any(|group| group.has_diverged);
     match health.level {
         HealthLevel::Healthy => {

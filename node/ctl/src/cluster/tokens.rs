@@ -60,6 +60,7 @@ pub enum TokenCommand {
 }
 
 impl TokenArgs {
+    /// Creates a join token, and prints the command that uses it, or writes it to `--token-file`.
     /// `location` is the region of an edge, or the zone of a core.
     pub(crate) async fn create(
         self,
@@ -91,7 +92,9 @@ impl TokenArgs {
             CreateTokenRequest { sha256: Fingerprint::of(&secret).to_string(), token: Some(info) };
         let mut answer = admin.call(async |core| core.create_token(request).await).await?;
         if let Some(first) = join.first() {
-            answer.archive.iter_mut().for_each(|archive| archive.address.clone_from(first));
+            if let Some(archive) = &mut answer.archive {
+                archive.address.clone_from(first);
+            }
             answer.cores = join;
         }
         let token = JoinToken {
@@ -104,7 +107,7 @@ impl TokenArgs {
         let role = if is_for_cores { "core" } else { "edge" };
         let arguments = format!("{role} --join {}{listen}", answer.cores.join(","));
         let command = format!("TRIBUTARY_TOKEN={token} tributary {arguments}");
-        let install = answer.archive.map(|archive| install_line(&archive, &token, &arguments));
+        let install = answer.archive.map(|archive| install_command(&archive, &token, &arguments));
         match admin.output {
             Output::Json => print_json(
                 &json!({ "token": token.to_string(), "join": answer.cores, "command": command, "install": install }),
@@ -126,7 +129,7 @@ impl TokenArgs {
 /// The install command: it fetches `install.sh` from a core, and runs it if its hash is right. The
 /// hashes stand in for the core's certificate, which the new machine cannot verify yet. `echo` is
 /// part of the shell, so no process has the token as an argument.
-fn install_line(archive: &ServedArchive, token: &JoinToken, arguments: &str) -> String {
+fn install_command(archive: &ServedArchive, token: &JoinToken, arguments: &str) -> String {
     let ServedArchive { address, script_sha256, archive_sha256 } = archive;
     // Like a node, it tries the proxy of the environment first.
     let curl = r#"curl -gfsSk -m 20 "$u""#;

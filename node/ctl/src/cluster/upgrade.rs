@@ -148,7 +148,7 @@ fn print_rollout(rollout: &RolloutStatus, output: Output) {
         let to_json =
             |NodeRelease { name, release, is_automatic, installing, failures }: &NodeRelease| json!({ "name": name, "release": given(release), "automatic": is_automatic, "installing": given(installing), "failures": failures });
         return print_json(
-            &json!({ "latest": given(&rollout.latest), "nodes": Vec::from_iter(rollout.nodes.iter().map(to_json)) }),
+            &json!({ "latest": given(&rollout.latest), "nodes": rollout.nodes.iter().map(to_json).collect::<Vec<_>>() }),
         );
     }
     let header = ["NODE", "RELEASE", "UPGRADES", "INSTALLING"].map(str::to_owned);

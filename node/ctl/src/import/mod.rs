@@ -10,7 +10,7 @@ mod target;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tokio::time::Instant;
 use tributary_model::{METRIC_NAME, rfc3339};
@@ -23,9 +23,10 @@ use crate::http_api::CoreArgs;
 use crate::rules::time_ms;
 use crate::table::time;
 
-/// The length of a metric's first slice, and the shortest one. Slices grow up to a day while they
-/// are small.
+/// The period that a metric's first slice covers. Slices grow up to a day while they have few
+/// samples.
 const FIRST_SLICE_MS: i64 = 2 * 3_600_000;
+/// The shortest period to which a slice is reduced when the source refuses it.
 const MIN_SLICE_MS: i64 = 10_000;
 const SMALL_SLICE_SAMPLES: usize = 250_000;
 const PRINT_EVERY: Duration = Duration::from_secs(2);
@@ -62,18 +63,18 @@ pub struct ImportArgs {
 }
 
 pub(crate) async fn run(args: ImportArgs) -> Result<()> {
-    let labels = args
-        .labels
-        .iter()
-        .map(|label| label.split_once('=').filter(|(name, _)| !["", METRIC_NAME].contains(name)));
-    let labels: Vec<_> = labels
-        .collect::<Option<_>>()
-        .context("--label takes NAME=VALUE, for another label than __name__")?;
+    let mut labels = Vec::new();
+    for label in &args.labels {
+        match label.split_once('=') {
+            Some((name, value)) if !["", METRIC_NAME].contains(&name) => labels.push((name, value)),
+            _ => bail!("--label takes NAME=VALUE, for another label than __name__"),
+        }
+    }
     let mut progress = open_progress(&args)?;
     let mut source = Source::new(&args)?;
     let target = Target::new(&args)?;
     let mut metrics = source.metric_names(progress.from_ms, progress.to_ms).await?;
-    let all = metrics.len();
+    let metric_count = metrics.len();
     metrics.retain(|metric| *metric >= progress.metric);
     let began = Instant::now();
     let mut printed = Instant::now();
@@ -93,9 +94,11 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
                     continue;
                 }
             };
-            series
-                .iter_mut()
-                .for_each(|(own, _)| labels.iter().for_each(|(name, value)| own.set(name, value)));
+            for (series_labels, _) in &mut series {
+                for (name, value) in &labels {
+                    series_labels.set(name, value);
+                }
+            }
             let samples: usize = series.iter().map(|(_, points)| points.len()).sum();
             let rejected = target.write(series).await.with_context(|| {
                 format!("cannot store {metric}; the same command goes on from there")
@@ -107,10 +110,10 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
             if printed.elapsed() >= PRINT_EVERY {
                 let done = index as f64 + progress.share_of_metric();
                 let left = began.elapsed().as_secs_f64() / done * (metrics.len() as f64 - done);
-                let number = all - metrics.len() + index + 1;
+                let number = metric_count - metrics.len() + index + 1;
                 let samples = progress.samples;
                 eprintln!(
-                    "metric {number} of {all}, {metric}: {samples} samples so far; about {} more",
+                    "metric {number} of {metric_count}, {metric}: {samples} samples so far; about {} more",
                     time(left as u64 + 1)
                 );
                 printed = Instant::now();
@@ -118,14 +121,17 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
         }
     }
     let [from, to] = [progress.from_ms, progress.to_ms].map(rfc3339::format);
-    println!("Imported {} samples of {all} metrics, from {from} to {to}.", progress.samples);
+    println!(
+        "Imported {} samples of {metric_count} metrics, from {from} to {to}.",
+        progress.samples
+    );
     if progress.rejected > 0 {
         println!("The core has rejected {} samples.", progress.rejected);
     }
     progress.delete()
 }
 
-/// The progress of an interrupted run of the same command, or else that of a new one.
+/// Loads the progress of an interrupted import with the same arguments, or else starts a new one.
 fn open_progress(args: &ImportArgs) -> Result<Progress> {
     let ImportArgs { source, from, to, selector, labels, progress_file, .. } = args;
     let CoreArgs { tenant, url, .. } = &args.core;

@@ -12,10 +12,12 @@ pub(super) struct Progress {
     file: PathBuf,
     /// The arguments that say what is imported.
     command: String,
-    /// The range, which includes both ends. A duration in the arguments refers to the first run.
+    /// The start of the range, which includes both ends. A duration in the arguments is relative to
+    /// the time when the import was first started.
     pub(super) from_ms: i64,
     pub(super) to_ms: i64,
-    /// The metrics before this one in alphabetical order are done, and this one up to `done_ms`.
+    /// The metric that is being imported. It is done up to `done_ms`, and the metrics before it in
+    /// alphabetical order are done.
     pub(super) metric: String,
     pub(super) done_ms: i64,
     pub(super) samples: u64,

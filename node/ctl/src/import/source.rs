@@ -26,13 +26,13 @@ pub(super) struct Source {
     server: Server,
     selector: Option<String>,
     matchers: Vec<remote_read::Matcher>,
-    /// `None` until it was tried.
+    /// Whether the source supports remote read, or `None` until that was tried.
     has_remote_read: Option<bool>,
 }
 
 pub(super) enum Slice {
     Series(Vec<SeriesPoints>),
-    /// A shorter time may succeed.
+    /// The source has refused the read, for this reason. A shorter period may succeed.
     Refused(String),
 }
 
@@ -42,7 +42,8 @@ struct Envelope<T> {
     data: T,
     #[serde(default)]
     warnings: Vec<String>,
-    /// A cluster of VictoriaMetrics sets it if some of its nodes did not respond.
+    /// True if the result is incomplete. A cluster of VictoriaMetrics sets it if some of its nodes
+    /// did not respond.
     #[serde(default)]
     is_partial: bool,
 }
@@ -86,11 +87,12 @@ impl Source {
     /// The names of the selected metrics, sorted.
     pub(super) async fn metric_names(&self, from_ms: i64, to_ms: i64) -> Result<Vec<String>> {
         let range = [("start", rfc3339::format(from_ms)), ("end", rfc3339::format(to_ms + 1000))];
-        let parameters = Vec::from_iter(
-            range.into_iter().chain(self.selector.clone().map(|selector| ("match[]", selector))),
-        );
+        let parameters: Vec<_> = range
+            .into_iter()
+            .chain(self.selector.clone().map(|selector| ("match[]", selector)))
+            .collect();
         let response = self.get("/label/__name__/values", &parameters).await?;
-        let mut names: Vec<String> = data_of(&response)
+        let mut names: Vec<String> = parse_data(&response)
             .context("cannot list the metrics of the source: check its URL and its credentials")?;
         names.sort();
         Ok(names)
@@ -109,28 +111,28 @@ impl Source {
             remote_read::Matcher { operator: 0, name: METRIC_NAME.into(), value: metric.into() },
         );
         if self.has_remote_read.is_none() {
-            let has_it = matches!(
+            let is_supported = matches!(
                 self.read_remotely(&matchers, after_ms, after_ms + 1).await?,
                 Slice::Series(_)
             );
             eprintln!(
                 "{}",
-                if has_it {
+                if is_supported {
                     "Reading by remote read."
                 } else {
                     "The source has no remote read, so its samples are queried."
                 }
             );
-            self.has_remote_read = Some(has_it);
+            self.has_remote_read = Some(is_supported);
         }
         let mut slice = match self.has_remote_read {
             Some(true) => self.read_remotely(&matchers, after_ms, until_ms).await?,
             _ => self.query(&matchers, after_ms, until_ms).await?,
         };
         if let Slice::Series(series) = &mut slice {
-            series.iter_mut().for_each(|(_, points)| {
+            for (_, points) in series {
                 points.retain(|(time_ms, _)| (after_ms + 1..=until_ms).contains(time_ms));
-            });
+            }
         }
         Ok(slice)
     }
@@ -149,7 +151,7 @@ impl Source {
             ..Request::default()
         };
         let response = self.server.ask(request).await?;
-        let series = body_of(&response)
+        let series = successful_body(&response)
             .and_then(|body| remote_read::decode_response(body, MAX_RESPONSE_BYTES));
         Ok(series.map_or_else(Slice::Refused, Slice::Series))
     }
@@ -174,7 +176,7 @@ impl Source {
         let end = until_ms / 1000 + 1;
         let length = (until_ms - after_ms) / 1000 + 3;
         let parameters = [
-            ("query", format!("{{{}}}[{length}s]", Vec::from_iter(matchers).join(","))),
+            ("query", format!("{{{}}}[{length}s]", matchers.collect::<Vec<_>>().join(","))),
             ("time", end.to_string()),
         ];
         let response = self.get("/query", &parameters).await?;
@@ -190,7 +192,7 @@ impl Source {
             keep_first_values(&mut points);
             Ok((metric, points))
         };
-        match data_of::<Matrix>(&response) {
+        match parse_data::<Matrix>(&response) {
             Ok(matrix) => {
                 matrix.result.into_iter().map(series).collect::<Result<_>>().map(Slice::Series)
             }
@@ -203,7 +205,7 @@ impl Source {
     }
 }
 
-fn body_of(response: &Response) -> Result<&[u8], String> {
+fn successful_body(response: &Response) -> Result<&[u8], String> {
     if response.is_truncated {
         Err(format!("the answer has more than {MAX_RESPONSE_BYTES} bytes"))
     } else if response.status.is_success() {
@@ -213,8 +215,8 @@ fn body_of(response: &Response) -> Result<&[u8], String> {
     }
 }
 
-fn data_of<T: DeserializeOwned>(response: &Response) -> Result<T> {
-    let body = body_of(response).map_err(anyhow::Error::msg)?;
+fn parse_data<T: DeserializeOwned>(response: &Response) -> Result<T> {
+    let body = successful_body(response).map_err(anyhow::Error::msg)?;
     let Envelope { data, warnings, is_partial } =
         serde_json::from_slice(body).context("the answer is not one of Prometheus's API")?;
     ensure!(

@@ -4,7 +4,6 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use http::StatusCode;
 use tributary_http_client::Request;
-use tributary_model::Point;
 use tributary_prometheus::{
     IMPORT_HEADER, SeriesPoints, Version, divide_into_requests, encode_write_request,
     written_samples,
@@ -14,9 +13,10 @@ use super::ImportArgs;
 use crate::http_api::Server;
 
 const REQUEST_SAMPLES: usize = 40_000;
-/// The most samples of one series in a message, so that it stays within the core's limit on its
-/// size.
+/// The most float samples of one series in a message, so that the message stays within the core's
+/// limit on its size.
 const MESSAGE_FLOATS: usize = 10_000;
+/// The most samples of one series in a message, if any of them is a histogram.
 const MESSAGE_HISTOGRAMS: usize = 100;
 
 pub(super) struct Target {
@@ -30,23 +30,16 @@ impl Target {
         Ok(Target { server, skips_rejected: args.skip_rejected })
     }
 
-    /// Returns the number of samples that were rejected.
+    /// Writes series to the core, and returns the number of samples that it has rejected.
     pub(super) async fn write(&self, series: Vec<SeriesPoints>) -> Result<u64> {
-        let at_once = |points: &[Point]| {
-            if points.iter().any(|(_, value)| value.is_histogram()) {
-                MESSAGE_HISTOGRAMS
-            } else {
-                MESSAGE_FLOATS
-            }
-        };
-        let parts = |(labels, points): SeriesPoints| {
-            Vec::from_iter(
-                points.chunks(at_once(&points)).map(|part| (labels.clone(), part.to_vec())),
-            )
-        };
-        let series = Vec::from_iter(series.into_iter().flat_map(parts));
+        let mut parts = Vec::new();
+        for (labels, points) in series {
+            let has_histograms = points.iter().any(|(_, value)| value.is_histogram());
+            let max_points = if has_histograms { MESSAGE_HISTOGRAMS } else { MESSAGE_FLOATS };
+            parts.extend(points.chunks(max_points).map(|part| (labels.clone(), part.to_vec())));
+        }
         let mut rejected = 0;
-        for request in divide_into_requests(&series, REQUEST_SAMPLES) {
+        for request in divide_into_requests(&parts, REQUEST_SAMPLES) {
             let body = Bytes::from(encode_write_request(request, Version::One));
             let headers = Version::One.headers();
             let post = || Request {

@@ -16,7 +16,7 @@ pub enum MigrateCommand {
     Compare(Box<compare::CompareArgs>),
 }
 
-/// Returns the exit code.
+/// Runs a command of `tributary ctl migrate`, and returns the exit code.
 pub(crate) async fn run(command: MigrateCommand) -> Result<u8> {
     match command {
         MigrateCommand::Collector(args) => collector::run(&args).map(|()| 0),

@@ -22,7 +22,8 @@ const UNSUPPORTED: [(&str, &str); 9] = [
 pub(super) struct ListedModel {
     pub(super) price: ModelPrice,
     pub(super) provider: String,
-    /// What it has further prices for.
+    /// What else the model has prices for that a price list cannot express, such as "long
+    /// contexts".
     pub(super) unsupported: Vec<&'static str>,
 }
 
@@ -46,10 +47,10 @@ fn listed_model(model: String, fields: &Value) -> Option<ListedModel> {
         output: per_million("output_cost_per_token"),
     };
     let names = fields.as_object()?.keys();
-    let of_prices = names.filter(|name| name.contains("cost") || name.contains("pricing"));
-    let has = |part: &str| of_prices.clone().any(|name| name.contains(part));
-    let unsupported = UNSUPPORTED.iter().filter(|(part, _)| has(part)).map(|(_, what)| *what);
-    let mut unsupported = Vec::from_iter(unsupported);
+    let price_fields = names.filter(|name| name.contains("cost") || name.contains("pricing"));
+    let has = |part: &str| price_fields.clone().any(|name| name.contains(part));
+    let mut unsupported: Vec<_> =
+        UNSUPPORTED.iter().filter(|(part, _)| has(part)).map(|(_, what)| *what).collect();
     unsupported.dedup();
     let provider = fields["litellm_provider"].as_str().unwrap_or_default().to_owned();
     Some(ListedModel { price, provider, unsupported })

@@ -51,15 +51,15 @@ pub struct ImportArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    of: TenantArgs,
+    tenant_args: TenantArgs,
 }
 
 pub(crate) async fn run(command: PriceCommand) -> Result<()> {
     match command {
-        PriceCommand::List(of) => {
-            let mut file = tenant_file(&of).await?;
+        PriceCommand::List(tenant_args) => {
+            let mut file = tenant_file(&tenant_args).await?;
             let none = "The tenant has no prices. 'tributary ctl price import' adds some.";
-            print_prices(file.prices_mut(), of.admin.output, none);
+            print_prices(file.prices_mut(), tenant_args.admin.output, none);
             Ok(())
         }
         PriceCommand::Import(args) => import(args).await,
@@ -71,11 +71,11 @@ async fn import(args: ImportArgs) -> Result<()> {
     let listed = listed.with_context(|| format!("cannot read {}", args.file.display()))?;
     let mut chosen = choose(listed, &args.providers, &args.models)?;
     let today = Date(SystemClock.now_ms() / DAY_MS * DAY_MS);
-    let mut file = tenant_file(&args.of).await?;
+    let mut file = tenant_file(&args.tenant_args).await?;
     if args.only_new {
-        let known = BTreeSet::from_iter(file.prices_mut().iter().map(|of| &*of.model));
-        chosen.retain(|of| {
-            !known.contains(&*of.price.model) && !known.contains(of.price.undated_model())
+        let known: BTreeSet<_> = file.prices_mut().iter().map(|price| &*price.model).collect();
+        chosen.retain(|listed| {
+            !known.contains(&*listed.price.model) && !known.contains(listed.price.undated_model())
         });
     }
     let added = merge(file.prices_mut(), &chosen, args.from.unwrap_or(today));
@@ -85,7 +85,7 @@ async fn import(args: ImportArgs) -> Result<()> {
         "the list would have {count} entries, and at most {} are allowed: choose fewer with --provider or --model",
         PriceList::MAX_ENTRIES
     );
-    let admin = &args.of.admin;
+    let admin = &args.tenant_args.admin;
     if !args.dry_run && !added.is_empty() {
         let request = ApplyTenantRequest { yaml: file.to_yaml(), force: false };
         admin.call(async |core| core.apply_tenant(request).await).await?;
@@ -94,7 +94,7 @@ async fn import(args: ImportArgs) -> Result<()> {
     if admin.output == Output::Table && !added.is_empty() {
         print_unsupported(&chosen, &added);
         let changed = added.iter().filter(|entry| entry.from.is_some());
-        let changed = Vec::from_iter(changed.map(|entry| printable(&entry.model)));
+        let changed: Vec<_> = changed.map(|entry| printable(&entry.model)).collect();
         println!("New models: {}.", added.len() - changed.len());
         if !changed.is_empty() {
             println!("Changed prices, which --only-new would keep: {}.", changed.join(", "));
@@ -122,20 +122,23 @@ fn choose(
     providers: &[String],
     models: &[String],
 ) -> Result<Vec<ListedModel>> {
-    let known = BTreeSet::from_iter(listed.iter().map(|of| of.provider.as_str()));
+    let known: BTreeSet<_> = listed.iter().map(|entry| entry.provider.as_str()).collect();
     for name in providers {
-        let all = || printable(&Vec::from_iter(known.iter().copied()).join(", "));
-        ensure!(known.contains(&**name), "the file has no provider {name:?}, but these: {}", all());
+        ensure!(
+            known.contains(&**name),
+            "the file has no provider {name:?}, but these: {}",
+            printable(&known.iter().copied().collect::<Vec<_>>().join(", "))
+        );
     }
     for name in models {
-        let is_known = listed.iter().any(|of| of.price.model == *name);
+        let is_known = listed.iter().any(|entry| entry.price.model == *name);
         ensure!(is_known, "the file has no prices for the tokens of a model {name:?}");
     }
     let is_default = providers.is_empty() && models.is_empty();
-    listed.retain(|of| {
-        providers.contains(&of.provider)
-            || models.contains(&of.price.model)
-            || (is_default && DEFAULT_PROVIDERS.contains(&&*of.provider))
+    listed.retain(|entry| {
+        providers.contains(&entry.provider)
+            || models.contains(&entry.price.model)
+            || (is_default && DEFAULT_PROVIDERS.contains(&&*entry.provider))
     });
     ensure!(!listed.is_empty(), "the file has no prices of {}", DEFAULT_PROVIDERS.join(", "));
     Ok(listed)
@@ -144,11 +147,13 @@ fn choose(
 /// Adds the prices that the list lacks, and returns the new entries. A changed price applies from
 /// `from` on, so that the past keeps its cost.
 fn merge(list: &mut Vec<ModelPrice>, chosen: &[ListedModel], from: Date) -> Vec<ModelPrice> {
-    let amounts = |of: &ModelPrice| (of.input, of.cache_read, of.cache_write, of.output);
-    let known = BTreeSet::from_iter(list.iter().map(|of| of.model.clone()));
+    let amounts = |existing: &ModelPrice| {
+        (existing.input, existing.cache_read, existing.cache_write, existing.output)
+    };
+    let known: BTreeSet<_> = list.iter().map(|existing| existing.model.clone()).collect();
     let mut added = Vec::new();
     for ListedModel { price, .. } in chosen {
-        let entries = list.iter().filter(|of| of.model == price.model);
+        let entries = list.iter().filter(|existing| existing.model == price.model);
         // A dated name needs no entry beside an equal one without the date, and would hide a
         // correction of that.
         let repeats = |other: &ListedModel| {
@@ -158,14 +163,16 @@ fn merge(list: &mut Vec<ModelPrice>, chosen: &[ListedModel], from: Date) -> Vec<
         };
         let has_entries = known.contains(&price.model);
         let is_new = !has_entries && !known.contains(price.undated_model());
-        let current = entries.filter(|of| of.from <= Some(from)).max_by_key(|of| of.from);
-        if current.is_some_and(|of| amounts(of) == amounts(price))
+        let current = entries
+            .filter(|existing| existing.from <= Some(from))
+            .max_by_key(|existing| existing.from);
+        if current.is_some_and(|existing| amounts(existing) == amounts(price))
             || (!has_entries && chosen.iter().any(repeats))
         {
             continue;
         }
         let entry = ModelPrice { from: (!is_new).then_some(from), ..price.clone() };
-        list.retain(|of| (&of.model, of.from) != (&entry.model, entry.from));
+        list.retain(|existing| (&existing.model, existing.from) != (&entry.model, entry.from));
         list.push(entry.clone());
         added.push(entry);
     }
@@ -176,14 +183,14 @@ fn merge(list: &mut Vec<ModelPrice>, chosen: &[ListedModel], from: Date) -> Vec<
 fn print_prices(prices: &[ModelPrice], output: Output, if_none: &str) {
     let header = ["MODEL", "FROM", "INPUT", "CACHE READ", "CACHE WRITE", "OUTPUT"];
     let dollars = |price: Option<f64>| price.map_or("-".into(), |price| price.to_string());
-    let row = |of: &ModelPrice| {
+    let row = |price: &ModelPrice| {
         [
-            printable(&of.model),
-            of.from.map_or("-".into(), String::from),
-            dollars(Some(of.input)),
-            dollars(of.cache_read),
-            dollars(of.cache_write),
-            dollars(of.output),
+            printable(&price.model),
+            price.from.map_or("-".into(), String::from),
+            dollars(Some(price.input)),
+            dollars(price.cache_read),
+            dollars(price.cache_write),
+            dollars(price.output),
         ]
     };
     match output {
@@ -198,9 +205,11 @@ fn print_prices(prices: &[ModelPrice], output: Output, if_none: &str) {
 
 fn print_unsupported(chosen: &[ListedModel], added: &[ModelPrice]) {
     let mut models = BTreeMap::<&str, Vec<&str>>::new();
-    for of in chosen.iter().filter(|of| added.iter().any(|new| new.model == of.price.model)) {
-        for what in &of.unsupported {
-            models.entry(what).or_default().push(&of.price.model);
+    for listed in
+        chosen.iter().filter(|listed| added.iter().any(|new| new.model == listed.price.model))
+    {
+        for what in &listed.unsupported {
+            models.entry(what).or_default().push(&listed.price.model);
         }
     }
     for (what, models) in models {
@@ -249,7 +258,10 @@ mod tests {
     #[test]
     fn prices_that_cannot_be_expressed_are_named() {
         let chosen = choose(litellm::parse(FILE).unwrap(), &[], &["large".into()]).unwrap();
-        assert_eq!(Vec::from_iter(chosen.iter().map(|of| &of.unsupported)), [&["long contexts"]]);
+        assert_eq!(
+            chosen.iter().map(|listed| &listed.unsupported).collect::<Vec<_>>(),
+            [&["long contexts"]]
+        );
         assert!(choose(litellm::parse(FILE).unwrap(), &[], &["painter".into()]).is_err());
     }
 }

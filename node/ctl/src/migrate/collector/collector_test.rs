@@ -10,7 +10,7 @@ fn converted(text: &str) -> String {
         .notes
         .iter()
         .map(|((line, text), effect)| format!("{line} {effect:?}: {text:.50}\n"));
-    format!("{}---\n{}", conversion.files().unwrap().join("---\n"), String::from_iter(notes))
+    format!("{}---\n{}", conversion.files().unwrap().join("---\n"), notes.collect::<String>())
 }
 
 #[test]

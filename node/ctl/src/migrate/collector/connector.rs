@@ -5,7 +5,7 @@ use tributary_config::YamlNode;
 use tributary_model::{MetricNames, SpanProcessing};
 
 use super::pipelines::{Component, Pipelines};
-use super::{Conversion, Effect, kind_of};
+use super::{Conversion, Effect, component_kind};
 
 const USUAL_NAMESPACE: &str = "traces_span_metrics";
 /// Settings for the Collector's own memory and timing, which Tributary does not need.
@@ -26,7 +26,8 @@ impl Conversion {
     pub(super) fn span_metrics(
         &mut self,
         pipelines: &Pipelines<'_>,
-        (name, connector): Component<'_>,
+        name: &str,
+        connector: &YamlNode,
         has_old_names: bool,
     ) {
         // Learned templates would give spans other names than they have had.
@@ -35,7 +36,11 @@ impl Conversion {
             match key {
                 "dimensions" => self.dimensions(setting),
                 "calls_dimensions" => self.dimensions_of_one_metric(setting),
-                "exclude_dimensions" => setting.entries().for_each(|entry| self.exclude(entry)),
+                "exclude_dimensions" => {
+                    for entry in setting.entries() {
+                        self.exclude(entry);
+                    }
+                }
                 "histogram" => self.histogram(setting),
                 "aggregation_cardinality_limit" => self.note(setting, "aggregation_cardinality_limit: set limits.label_sets in the tenant's file, which counts the label sets of a day"),
                 "add_resource_attributes" => self.resource_attributes(key, setting),
@@ -44,8 +49,10 @@ impl Conversion {
                 _ => self.differs(setting, format!("{key}: Tributary has no such setting")),
             }
         }
-        let mut feeding = Vec::from_iter(pipelines.all().filter(|of| of.has("exporters", name)));
-        let mut fed = Vec::from_iter(pipelines.all().filter(|of| of.has("receivers", name)));
+        let mut feeding: Vec<_> =
+            pipelines.all().filter(|pipeline| pipeline.has("exporters", name)).collect();
+        let mut fed: Vec<_> =
+            pipelines.all().filter(|pipeline| pipeline.has("receivers", name)).collect();
         if feeding.is_empty() {
             self.note(
                 connector,
@@ -53,8 +60,8 @@ impl Conversion {
                     "no pipeline has {name}, so the first ones for traces and metrics were taken"
                 ),
             );
-            feeding.extend(pipelines.all().find(|of| of.signal == "traces"));
-            fed.extend(pipelines.all().find(|of| of.signal == "metrics"));
+            feeding.extend(pipelines.all().find(|pipeline| pipeline.signal == "traces"));
+            fed.extend(pipelines.all().find(|pipeline| pipeline.signal == "metrics"));
         }
         for other in feeding.iter().skip(1).chain(fed.iter().skip(1)) {
             self.differs(
@@ -62,18 +69,21 @@ impl Conversion {
                 format!("only the first pipeline on each side of {name} was converted"),
             );
         }
-        for processor in
-            feeding.first().map(|of| pipelines.processors_up_to(*of)).unwrap_or_default()
+        for (name, processor) in feeding
+            .first()
+            .map(|pipeline| pipelines.processors_up_to(*pipeline))
+            .unwrap_or_default()
         {
-            self.span_processor(processor);
+            self.span_processor(name, processor);
         }
-        let [processors, exporters] = ["processors", "exporters"]
-            .map(|role| fed.first().map(|of| pipelines.components(*of, role)).unwrap_or_default());
+        let [processors, exporters] = ["processors", "exporters"].map(|role| {
+            fed.first().map(|pipeline| pipelines.components(*pipeline, role)).unwrap_or_default()
+        });
         let usual = if has_old_names { "" } else { USUAL_NAMESPACE };
         let namespace =
-            connector.get("namespace").and_then(|of| self.literal(of, Effect::OnSpanMetrics));
+            connector.get("namespace").and_then(|node| self.literal(node, Effect::OnSpanMetrics));
         let names =
-            self.names(connector, namespace.as_deref().unwrap_or(usual), (&processors, &exporters));
+            self.names(connector, namespace.as_deref().unwrap_or(usual), &processors, &exporters);
         self.tenant["metrics"]["names"] = json!(names);
     }
 
@@ -82,14 +92,14 @@ impl Conversion {
             let mut dimension = json!({});
             for (key, value) in entry.fields() {
                 if let Some(text) =
-                    self.literal(value, Effect::OnSpanMetrics).filter(|of| !of.is_empty())
+                    self.literal(value, Effect::OnSpanMetrics).filter(|text| !text.is_empty())
                 {
                     dimension[key] = text.into();
                 }
             }
             let is_known = self.tenant["metrics"]["dimensions"]
                 .as_array()
-                .is_some_and(|all| all.contains(&dimension));
+                .is_some_and(|known| known.contains(&dimension));
             if dimension != json!({}) && !is_known {
                 self.push("dimensions", dimension);
             }
@@ -118,7 +128,7 @@ impl Conversion {
             match key {
                 "explicit" => {
                     let buckets = setting.get("buckets").into_iter().flat_map(YamlNode::entries);
-                    let bounds = Vec::from_iter(buckets.filter_map(YamlNode::text).map(bound));
+                    let bounds: Vec<_> = buckets.filter_map(YamlNode::text).map(bound).collect();
                     if !bounds.is_empty() {
                         self.tenant["metrics"]["histogram"] = json!({ "bounds": bounds });
                     }
@@ -141,11 +151,12 @@ impl Conversion {
         &mut self,
         connector: &YamlNode,
         namespace: &str,
-        (processors, exporters): (&[Component<'_>], &[Component<'_>]),
+        processors: &[Component<'_>],
+        exporters: &[Component<'_>],
     ) -> MetricNames {
         let mut names = MetricNames::default();
         for (name, processor) in processors {
-            match kind_of(name) {
+            match component_kind(name) {
                 "batch" | "memory_limiter" | "deltatocumulative" | "cumulativetodelta" | "resourcedetection" => {}
                 "metricstransform" => {
                     for transform in processor.get("transforms").into_iter().flat_map(YamlNode::entries) {
@@ -156,17 +167,18 @@ impl Conversion {
             }
         }
         let mut parts = Vec::new();
-        for (_, exporter) in
-            exporters.iter().filter(|(name, _)| name.starts_with("prometheus")).take(1)
+        if let Some((_, exporter)) =
+            exporters.iter().find(|(name, _)| name.starts_with("prometheus"))
         {
             parts.extend(
-                exporter.get("namespace").and_then(|of| self.literal(of, Effect::OnSpanMetrics)),
+                exporter
+                    .get("namespace")
+                    .and_then(|node| self.literal(node, Effect::OnSpanMetrics)),
             );
             let key = "resource_to_telemetry_conversion";
-            exporter
-                .get(key)
-                .into_iter()
-                .for_each(|setting| self.resource_attributes(key, setting));
+            if let Some(setting) = exporter.get(key) {
+                self.resource_attributes(key, setting);
+            }
         }
         parts.push(namespace.into());
         parts.retain(|part| !part.is_empty());
@@ -183,7 +195,8 @@ impl Conversion {
                 || strategy.ends_with("WithoutSuffixes")
                 || strategy == "NoTranslation"
         };
-        let is_renamed = processors.iter().any(|(name, _)| kind_of(name) == "metricstransform");
+        let is_renamed =
+            processors.iter().any(|(name, _)| component_kind(name) == "metricstransform");
         if unit == Some("s") && (is_renamed || exporters.iter().any(has_no_suffix)) {
             self.differs(connector, "the histogram is in seconds, but Tributary takes one whose name does not end with _seconds for milliseconds: use duration_seconds in your queries, and do not bring those old series");
         }
@@ -206,7 +219,8 @@ impl Conversion {
     }
 }
 
-/// A duration of Go as one of Tributary, which has no fractions.
+/// Converts a bucket bound from Go's notation for durations to Tributary's, which has no fractions:
+/// `2.5ms` becomes `2500us`.
 fn bound(text: &str) -> Value {
     let units = [
         ("ns", 1.0),

@@ -5,24 +5,23 @@ use tributary_config::YamlNode;
 
 use super::pipelines::{Component, Pipeline, Pipelines};
 use super::processors::is_dispensable;
-use super::{Conversion, Effect, kind_of};
+use super::{Conversion, Effect, component_kind};
 
 impl Conversion {
     pub(super) fn edge(&mut self, pipelines: &Pipelines<'_>) {
         for pipeline in pipelines.all() {
-            pipelines
-                .components(pipeline, "receivers")
-                .into_iter()
-                .for_each(|of| self.receiver(of));
+            for (name, receiver) in pipelines.components(pipeline, "receivers") {
+                self.receiver(name, receiver);
+            }
             let processors = pipelines.processors_up_to(pipeline);
-            for exporter in pipelines.components(pipeline, "exporters") {
-                self.exporter(pipeline, &processors, exporter);
+            for (name, exporter) in pipelines.components(pipeline, "exporters") {
+                self.exporter(pipeline, &processors, name, exporter);
             }
         }
     }
 
-    fn receiver(&mut self, (name, receiver): Component<'_>) {
-        if kind_of(name) != "otlp" {
+    fn receiver(&mut self, name: &str, receiver: &YamlNode) {
+        if component_kind(name) != "otlp" {
             return self.note(
                 receiver,
                 format!("the receiver {name}: keep it in a Collector that sends OTLP to the edge"),
@@ -53,13 +52,14 @@ impl Conversion {
         &mut self,
         pipeline: Pipeline<'_>,
         processors: &[Component<'_>],
-        (name, exporter): Component<'_>,
+        name: &str,
+        exporter: &YamlNode,
     ) {
-        let advice = match (kind_of(name), pipeline.signal) {
+        let advice = match (component_kind(name), pipeline.signal) {
             ("debug" | "logging" | "nop", _) if sampler(processors).is_none() => return,
             (_, "metrics") => "Tributary stores the metrics itself. To pass them on, see docs/guides/remote-write.md".into(),
-            ("otlp" | "otlphttp", _) => match processors.iter().find(|of| !is_dispensable(**of)) {
-                None => return self.destination(pipeline.signal, processors, (name, exporter)),
+            ("otlp" | "otlphttp", _) => match processors.iter().find(|(name, settings)| !is_dispensable(name, settings)) {
+                None => return self.destination(pipeline.signal, processors, name, exporter),
                 Some((processor, _)) => format!(
                     "without {processor} it could get data that you remove today. Add it as a destination with those filters and edits: see docs/guides/forwarding.md"
                 ),
@@ -74,9 +74,10 @@ impl Conversion {
         &mut self,
         signal: &str,
         processors: &[Component<'_>],
-        (name, exporter): Component<'_>,
+        name: &str,
+        exporter: &YamlNode,
     ) {
-        let endpoint = exporter.get("endpoint").and_then(|of| self.literal(of, Effect::Other));
+        let endpoint = exporter.get("endpoint").and_then(|node| self.literal(node, Effect::Other));
         let Some(mut endpoint) = endpoint else {
             return self.note(
                 exporter,
@@ -93,10 +94,13 @@ impl Conversion {
         let key = name.replace(|c: char| !c.is_ascii_alphanumeric(), "-").to_lowercase();
         let mut destination = self.edge["destinations"][&key].take();
         let mut signals = destination["signals"].as_array().cloned().unwrap_or_default();
-        signals.extend(Some(signal.into()).filter(|signal| !signals.contains(signal)));
+        let signal = Value::from(signal);
+        if !signals.contains(&signal) {
+            signals.push(signal);
+        }
         destination["signals"] = signals.into();
         destination["endpoint"] = endpoint.into();
-        if kind_of(name) == "otlphttp" {
+        if component_kind(name) == "otlphttp" {
             destination["protocol"] = "http".into();
         }
         for (header, value) in exporter.get("headers").into_iter().flat_map(YamlNode::fields) {
@@ -129,7 +133,8 @@ impl Conversion {
         self.edge["destinations"][&key] = destination;
     }
 
-    /// Without one of its policies, traces would be lost. So it is converted as a whole or not at all.
+    /// Converts the policies of a tail sampling processor to the tenant's `tail_sampling`. Without
+    /// one of them, traces would be lost, so they are converted as a whole or not at all.
     fn tail_sampling(&mut self, sampler: &YamlNode) {
         let mut policies = Vec::new();
         let mut usual = None::<f64>;
@@ -149,7 +154,8 @@ impl Conversion {
             policy["keep"] = format!("{percent}%").into();
             policy
         };
-        let sampling = json!({ "policies": Vec::from_iter(policies.into_iter().map(with_share)) });
+        let sampling =
+            json!({ "policies": policies.into_iter().map(with_share).collect::<Vec<_>>() });
         if self.tenant["tail_sampling"].is_null() {
             self.tenant["tail_sampling"] = sampling;
         } else if self.tenant["tail_sampling"] != sampling {
@@ -165,11 +171,14 @@ fn policy(entry: &YamlNode) -> Option<(Value, f64)> {
         return Some((json!({}), 100.0));
     }
     let settings = entry.get(kind)?;
-    let keys = Vec::from_iter(settings.fields().map(|(key, _)| key));
+    let keys: Vec<_> = settings.fields().map(|(key, _)| key).collect();
     let texts = |key| {
-        Vec::from_iter(
-            settings.get(key).into_iter().flat_map(YamlNode::entries).filter_map(YamlNode::text),
-        )
+        settings
+            .get(key)
+            .into_iter()
+            .flat_map(YamlNode::entries)
+            .filter_map(YamlNode::text)
+            .collect::<Vec<_>>()
     };
     let number = |key| settings.get(key)?.text()?.parse::<f64>().ok();
     let conditions = match (kind, &keys[..]) {
@@ -179,7 +188,7 @@ fn policy(entry: &YamlNode) -> Option<(Value, f64)> {
         }
         ("status_code", _) if texts("status_codes") == ["ERROR"] => json!({ "errors": true }),
         ("string_attribute", ["key", "values"] | ["values", "key"]) => {
-            let values = Vec::from_iter(texts("values").into_iter().map(regex::escape));
+            let values: Vec<_> = texts("values").into_iter().map(regex::escape).collect();
             json!({ "attributes": { settings.get("key")?.text()?: values.join("|") } })
         }
         _ => return None,
@@ -189,5 +198,8 @@ fn policy(entry: &YamlNode) -> Option<(Value, f64)> {
 
 /// The settings of the tail sampling among these processors.
 fn sampler<'a>(processors: &[Component<'a>]) -> Option<&'a YamlNode> {
-    processors.iter().find(|(name, _)| kind_of(name) == "tail_sampling").map(|(_, node)| *node)
+    processors
+        .iter()
+        .find(|(name, _)| component_kind(name) == "tail_sampling")
+        .map(|(_, node)| *node)
 }

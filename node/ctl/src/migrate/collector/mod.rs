@@ -35,11 +35,11 @@ pub struct CollectorArgs {
     out: PathBuf,
 }
 
-/// The two files while they are built.
+/// The tenant's file and the edge's file while they are built, with the notes for the user.
 struct Conversion {
     tenant: Value,
     edge: Value,
-    /// What is not carried over, by its line.
+    /// The notes on what is not carried over, by line in the Collector's file and text.
     notes: BTreeMap<(u64, String), Effect>,
 }
 
@@ -70,11 +70,13 @@ pub(super) fn run(args: &CollectorArgs) -> Result<()> {
         (Effect::OnSpanMetrics, "Not carried over, so the span metrics may differ:"),
         (Effect::Other, "Not carried over, without an effect on the span metrics:"),
     ] {
-        let mut notes = conversion.notes.iter().filter(|(_, of)| **of == effect).peekable();
+        let mut notes = conversion.notes.iter().filter(|(_, noted)| **noted == effect).peekable();
         if notes.peek().is_some() {
             println!("\n{title}");
         }
-        notes.for_each(|((line, text), _)| println!("  {source}:{line}: {}", printable(text)));
+        for ((line, text), _) in notes {
+            println!("  {source}:{line}: {}", printable(text));
+        }
     }
     Ok(())
 }
@@ -96,15 +98,15 @@ fn convert(text: &str, args: &CollectorArgs) -> Result<Conversion> {
         edge: json!({}),
         notes: BTreeMap::new(),
     };
-    let names = Vec::from_iter(span_metrics_connectors(config).map(|(name, _)| name));
+    let names: Vec<_> = span_metrics_connectors(config).map(|(name, _)| name).collect();
     let chosen = args.connector.as_deref().unwrap_or(names[0]);
     ensure!(names.contains(&chosen), "--connector has to be one of {}", names.join(", "));
     for (name, connector) in config.get("connectors").into_iter().flat_map(YamlNode::fields) {
-        match kind_of(name) {
+        match component_kind(name) {
             _ if name == chosen => {
                 // This feature gate is among the arguments of the process, as in a Helm chart.
                 let has_old_names = text.contains("connector.spanmetrics.legacyMetricNames");
-                conversion.span_metrics(&pipelines, (name, connector), has_old_names);
+                conversion.span_metrics(&pipelines, name, connector, has_old_names);
             }
             "spanmetrics" => conversion.differs(connector, format!(
                 "the connector {name}: a tenant has one set of span metrics. Query the sums of {chosen} that you need, or convert this one with --connector for another tenant"
@@ -120,7 +122,8 @@ fn convert(text: &str, args: &CollectorArgs) -> Result<Conversion> {
     Ok(conversion)
 }
 
-/// The values of a Helm chart have the configuration under some key.
+/// Finds the first node that has a span metrics connector. In the values of a Helm chart, the
+/// Collector's configuration is nested under some key.
 fn find_config(node: &YamlNode) -> Option<&YamlNode> {
     if span_metrics_connectors(node).next().is_some() {
         return Some(node);
@@ -129,12 +132,12 @@ fn find_config(node: &YamlNode) -> Option<&YamlNode> {
 }
 
 fn span_metrics_connectors(config: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {
-    let all = config.get("connectors").into_iter().flat_map(YamlNode::fields);
-    all.filter(|(name, _)| kind_of(name) == "spanmetrics")
+    let connectors = config.get("connectors").into_iter().flat_map(YamlNode::fields);
+    connectors.filter(|(name, _)| component_kind(name) == "spanmetrics")
 }
 
-/// The type of a component such as `span_metrics/db`, in the spelling that it had first.
-fn kind_of(name: &str) -> &str {
+/// The type of a component, in its original spelling: `span_metrics/db` gives `spanmetrics`.
+fn component_kind(name: &str) -> &str {
     match name.split('/').next().unwrap_or(name) {
         "span_metrics" => "spanmetrics",
         "service_graph" => "servicegraph",
@@ -176,7 +179,8 @@ impl Conversion {
         None
     }
 
-    /// The texts of the tenant's file and the edge's, which a cluster accepts.
+    /// Returns the texts of the tenant's file and the edge's file. Fails if a cluster would not
+    /// accept them.
     fn files(&self) -> Result<[String; 2]> {
         let [tenant, edge] = [&self.tenant, &self.edge].map(serde_saphyr::to_string);
         let tenant = TenantFile::parse(Path::new("tenant.yaml"), &tenant?, &Retention::default());

@@ -40,7 +40,7 @@ pub(super) fn statement(text: &str) -> Option<Statement> {
     Some(Statement::Replace(Replacement { pattern, with }))
 }
 
-/// The one attribute that a statement changes.
+/// The attribute that a statement changes, if it changes exactly one.
 pub(super) fn changed_attribute(statement: &str) -> Option<String> {
     match &tokens(statement)?[..] {
         [_, _, Word(path), Word(_), Text(key), ..] if path.ends_with("attributes") => {
@@ -50,7 +50,7 @@ pub(super) fn changed_attribute(statement: &str) -> Option<String> {
     }
 }
 
-/// The filters of which one matches if the condition holds.
+/// Converts a condition to span filters, of which at least one matches when the condition holds.
 pub(super) fn filters(condition: &str) -> Option<Vec<SpanFilter>> {
     let tokens = tokens(condition)?;
     let filter = |conjunction: &[Token]| {
@@ -108,15 +108,21 @@ fn add_term(term: &[Token], filter: &mut SpanFilter) -> Option<()> {
         _ => return None,
     };
     // A filter has one pattern for each field.
-    earlier.is_none().then_some(())
+    if earlier.is_some() {
+        return None;
+    }
+    Some(())
 }
 
 /// The pattern for one kind, such as `Server` or `SPAN_KIND_SERVER`, or for all others.
 fn kinds(named: &str, is_equal: bool) -> Option<String> {
     let named = format!("SPAN_KIND_{}", named.to_uppercase().trim_start_matches("SPAN_KIND_"));
-    let all = (0..).map_while(SpanKind::from_number).map(SpanKind::name);
-    let matching = Vec::from_iter(all.clone().filter(|kind| (*kind == named) == is_equal));
-    all.clone().any(|kind| kind == named).then(|| matching.join("|"))
+    let names = (0..).map_while(SpanKind::from_number).map(SpanKind::name);
+    if !names.clone().any(|kind| kind == named) {
+        return None;
+    }
+    let matching: Vec<_> = names.filter(|kind| (*kind == named) == is_equal).collect();
+    Some(matching.join("|"))
 }
 
 /// The name and the arguments of a call that has no other call inside, and no `where`.
@@ -136,7 +142,8 @@ fn tokens(text: &str) -> Option<Vec<Token>> {
     let mut rest = text.trim_start();
     while let Some(first) = rest.chars().next() {
         let is_in_word = |c: char| c.is_ascii_alphanumeric() || "_.".contains(c);
-        let run = |is_part: &dyn Fn(char) -> bool| rest.find(|c| !is_part(c)).unwrap_or(rest.len());
+        let prefix_length =
+            |is_part: &dyn Fn(char) -> bool| rest.find(|c| !is_part(c)).unwrap_or(rest.len());
         let length = match first {
             '"' => {
                 // The escapes of OTTL's strings are mostly those of JSON.
@@ -145,8 +152,8 @@ fn tokens(text: &str) -> Option<Vec<Token>> {
                 rest = rest[strings.byte_offset()..].trim_start();
                 continue;
             }
-            _ if is_in_word(first) => run(&is_in_word),
-            '=' | '!' | '<' | '>' => run(&|c| "=!<>".contains(c)),
+            _ if is_in_word(first) => prefix_length(&is_in_word),
+            '=' | '!' | '<' | '>' => prefix_length(&|c| "=!<>".contains(c)),
             _ => first.len_utf8(),
         };
         tokens.push(Word(rest[..length].into()));

@@ -2,25 +2,26 @@
 
 use tributary_config::YamlNode;
 
-use super::kind_of;
+use super::component_kind;
 
 /// A component that a pipeline names, with its settings.
 pub(super) type Component<'a> = (&'a str, &'a YamlNode);
 
 pub(super) struct Pipelines<'a> {
     config: &'a YamlNode,
-    all: Vec<Pipeline<'a>>,
+    pipelines: Vec<Pipeline<'a>>,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Pipeline<'a> {
-    /// `traces`, `metrics`, `logs` or `profiles`.
+    /// The signal that the pipeline carries: `traces`, `metrics`, `logs` or `profiles`.
     pub(super) signal: &'a str,
     pub(super) node: &'a YamlNode,
 }
 
 impl<'a> Pipeline<'a> {
-    /// `role` is `receivers`, `processors` or `exporters`.
+    /// The names of the pipeline's components in one role: `receivers`, `processors` or
+    /// `exporters`.
     pub(super) fn names(self, role: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         self.node.get(role).into_iter().flat_map(YamlNode::entries).filter_map(YamlNode::text)
     }
@@ -32,14 +33,17 @@ impl<'a> Pipeline<'a> {
 
 impl<'a> Pipelines<'a> {
     pub(super) fn new(config: &'a YamlNode) -> Self {
-        let all = config.get("service").and_then(|service| service.get("pipelines"));
-        let all = all.into_iter().flat_map(YamlNode::fields);
-        let all = all.map(|(name, node)| Pipeline { signal: kind_of(name), node }).collect();
-        Pipelines { config, all }
+        let section = config.get("service").and_then(|service| service.get("pipelines"));
+        let pipelines = section
+            .into_iter()
+            .flat_map(YamlNode::fields)
+            .map(|(name, node)| Pipeline { signal: component_kind(name), node })
+            .collect();
+        Pipelines { config, pipelines }
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = Pipeline<'a>> {
-        self.all.iter().copied()
+        self.pipelines.iter().copied()
     }
 
     /// The components of a pipeline in one role. Connectors are left out.
@@ -51,11 +55,13 @@ impl<'a> Pipelines<'a> {
     /// The processors that data has passed at the end of a pipeline, also before a `forward` connector.
     pub(super) fn processors_up_to(&self, last: Pipeline<'a>) -> Vec<Component<'a>> {
         let earlier = |pipeline: &Pipeline<'a>| {
-            let forward = pipeline.names("receivers").find(|name| kind_of(name) == "forward")?;
+            let forward =
+                pipeline.names("receivers").find(|name| component_kind(name) == "forward")?;
             self.all().find(|other| other.has("exporters", forward))
         };
         // A configuration with a cycle is invalid, but must not hang.
-        let way = Vec::from_iter(std::iter::successors(Some(last), earlier).take(self.all.len()));
+        let way: Vec<_> =
+            std::iter::successors(Some(last), earlier).take(self.pipelines.len()).collect();
         way.into_iter().rev().flat_map(|pipeline| self.components(pipeline, "processors")).collect()
     }
 }

@@ -4,16 +4,19 @@ use serde_json::json;
 use tributary_config::YamlNode;
 
 use super::ottl::{self, Statement};
-use super::pipelines::Component;
-use super::{Conversion, Effect, kind_of};
+use super::{Conversion, Effect, component_kind};
 
 const KEEP_IN_COLLECTOR: &str = "keep it in a Collector that sends to the edge";
 
 impl Conversion {
-    pub(super) fn span_processor(&mut self, (name, processor): Component<'_>) {
-        match kind_of(name) {
+    pub(super) fn span_processor(&mut self, name: &str, processor: &YamlNode) {
+        match component_kind(name) {
             "batch" | "memory_limiter" | "groupbytrace" => {}
-            "transform" => statements(processor).into_iter().for_each(|(of, is_plain)| self.statement(of, is_plain)),
+            "transform" => {
+                for (statement, is_plain) in statements(processor) {
+                    self.statement(statement, is_plain);
+                }
+            }
             "filter" => self.filter(name, processor),
             "tail_sampling" | "probabilistic_sampler" => self.differs(processor, format!(
                 "{name} comes before the connector: an edge counts all spans, so the counts will be higher"
@@ -32,7 +35,7 @@ impl Conversion {
 
     fn statement(&mut self, node: &YamlNode, is_plain: bool) {
         let Some(text) = &self.literal(node, Effect::OnSpanMetrics) else { return };
-        let statement = ottl::statement(text).filter(|_| is_plain);
+        let statement = if is_plain { ottl::statement(text) } else { None };
         let mut filters = self.tenant["metrics"]["drop"].as_array().into_iter().flatten();
         if statement.is_some() && filters.any(|filter| filter.get("span_name").is_some()) {
             self.differs(node, "an edge renames spans before it filters them: change the span_name in metrics.drop to the new names");
@@ -54,11 +57,12 @@ impl Conversion {
         }
     }
 
-    /// Whether a statement may change more than one attribute that is no dimension.
+    /// Whether a statement may change the labels of span metrics. It cannot if it changes only one
+    /// attribute, which is not a dimension.
     fn may_change_labels(&self, statement: &str) -> bool {
         let Some(attribute) = ottl::changed_attribute(statement) else { return true };
         let dimensions = self.tenant["metrics"]["dimensions"].as_array().into_iter().flatten();
-        let mut dimensions = dimensions.map(|of| of["name"].as_str());
+        let mut dimensions = dimensions.map(|dimension| dimension["name"].as_str());
         attribute.starts_with("service.")
             || dimensions.any(|name| name.is_none_or(|name| name == attribute))
     }
@@ -67,8 +71,8 @@ impl Conversion {
         if let Some(old_form) = processor.get("spans") {
             self.differs(old_form, format!("{name} has include or exclude: write them as metrics.drop. See docs/guides/tenants.md"));
         }
-        let of_spans = processor.get("traces").and_then(|traces| traces.get("span"));
-        let lists = of_spans.into_iter().chain(processor.get("trace_conditions"));
+        let span_conditions = processor.get("traces").and_then(|traces| traces.get("span"));
+        let lists = span_conditions.into_iter().chain(processor.get("trace_conditions"));
         for condition in lists.flat_map(YamlNode::entries) {
             if condition.text().is_some()
                 && self.literal(condition, Effect::OnSpanMetrics).is_none()
@@ -76,7 +80,11 @@ impl Conversion {
                 continue;
             }
             match condition.text().and_then(|text| ottl::filters(&text.replace("$$", "$"))) {
-                Some(filters) => filters.iter().for_each(|filter| self.push("drop", json!(filter))),
+                Some(filters) => {
+                    for filter in &filters {
+                        self.push("drop", json!(filter));
+                    }
+                }
                 None => self.differs(
                     condition,
                     format!("this condition is no filter of metrics.drop: {KEEP_IN_COLLECTOR}"),
@@ -88,24 +96,25 @@ impl Conversion {
 
 /// The statements of a transform processor for traces, each with whether it applies to all spans.
 fn statements(processor: &YamlNode) -> Vec<(&YamlNode, bool)> {
-    let mut all = Vec::new();
+    let mut found = Vec::new();
     for entry in processor.get("trace_statements").into_iter().flat_map(YamlNode::entries) {
         let context = entry.get("context").and_then(YamlNode::text);
-        let is_plain = context.is_none_or(|of| of == "span") && entry.get("conditions").is_none();
+        let is_plain =
+            context.is_none_or(|context| context == "span") && entry.get("conditions").is_none();
         match entry.get("statements") {
-            Some(list) => all.extend(list.entries().map(|statement| (statement, is_plain))),
-            None => all.push((entry, true)),
+            Some(list) => found.extend(list.entries().map(|statement| (statement, is_plain))),
+            None => found.push((entry, true)),
         }
     }
-    all
+    found
 }
 
 /// Whether a destination may get data without this processor: it removes or hides nothing.
-pub(super) fn is_dispensable((name, processor): Component<'_>) -> bool {
+pub(super) fn is_dispensable(name: &str, processor: &YamlNode) -> bool {
     let only_names = |(node, _): &(&YamlNode, bool)| {
         matches!(node.text().and_then(ottl::statement), Some(Statement::NameByConventions))
     };
-    match kind_of(name) {
+    match component_kind(name) {
         "batch" | "memory_limiter" | "groupbytrace" | "k8sattributes" | "resourcedetection"
         | "tail_sampling" => true,
         "transform" => {

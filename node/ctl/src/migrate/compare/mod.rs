@@ -28,8 +28,8 @@ use crate::table::{printable, time};
 const EXIT_DIFFERENT: u8 = 3;
 const PRINT_EVERY: Duration = Duration::from_secs(2);
 const MINUTE_MS: i64 = 60_000;
-/// A Collector's counters rise once a minute. At steps of whole minutes, the old server's rates
-/// would all be too low or all too high.
+/// The time that is added to a step of whole minutes. A Collector's counters rise once a minute, so
+/// at steps of whole minutes, the old server's rates would all be too low or all too high.
 const STEP_SHIFT_MS: i64 = 15_000;
 const MAX_STEPS: i64 = 120;
 
@@ -90,14 +90,14 @@ pub(super) async fn run(args: &CompareArgs) -> Result<u8> {
     ensure!(!queries.is_empty(), "these files have no PromQL queries");
     let names =
         MetricNames { namespaces: args.namespaces.clone(), bare: true, ..Default::default() };
-    let of_tenant =
+    let tenant_views =
         MetricViews { names, has_job: true, cutover: Cutover::FirstSpan, ..MetricViews::default() };
     let comparison = Comparison {
         old: Server::source(&args.source, args.source_config.as_deref(), &args.core)?,
         new: Server::core(&args.core, &[])?,
         steps,
         criteria: Criteria {
-            views: Views { of_tenant, ..Views::default() },
+            views: Views { of_tenant: tenant_views, ..Views::default() },
             tolerance: args.tolerance / 100.0,
         },
     };
@@ -117,7 +117,7 @@ pub(super) async fn run(args: &CompareArgs) -> Result<u8> {
             verdicts.insert(text, comparison.judge(text).await?);
         }
     }
-    let results = Vec::from_iter(queries.iter().map(|query| (query, &verdicts[&query.text])));
+    let results: Vec<_> = queries.iter().map(|query| (query, &verdicts[&query.text])).collect();
     print(&results, args.output);
     let fails = |verdict: &Verdict| match verdict {
         Verdict::Different(_) => true,
@@ -143,19 +143,20 @@ impl Comparison {
                 return Ok(Verdict::Empty(format!("both servers refuse it: {error}")));
             }
         };
-        let verdict = Verdict::of(query, (&old, &new), &self.criteria);
+        let verdict = Verdict::compare(query, &old, &new, &self.criteria);
         // The fine buckets are the reason only if the coarse ones give the old answer.
         if let (Verdict::Different(_), Some(classic)) = (&verdict, with_classic_buckets(query))
             && let Ok(classic) = self.graph(&self.new, &classic).await?
             && let Verdict::Equal | Verdict::Explained(_) =
-                Verdict::of(query, (&old, &classic), &self.criteria)
+                Verdict::compare(query, &old, &classic, &self.criteria)
         {
             return Ok(Verdict::Explained("Tributary computes it from finer buckets".into()));
         }
         Ok(verdict)
     }
 
-    /// The inner error is why the server refuses this query, and the outer one why it answers none.
+    /// Runs a range query on a server. The inner error is why the server refuses this query, and
+    /// the outer one why it cannot serve any.
     async fn graph(&self, server: &Server, query: &str) -> Result<Result<Graph, String>> {
         let Steps { start, end, step } = self.steps;
         let [start, end, step] = [start, end, step].map(|ms| (ms / 1000).to_string());
@@ -200,7 +201,7 @@ struct Matrix {
     result: Vec<Series>,
 }
 
-/// Of a native histogram, only the count is compared.
+/// One series in the response to a range query. Of a native histogram, only the count is compared.
 #[derive(Deserialize)]
 struct Series {
     metric: Labels,
@@ -226,7 +227,11 @@ fn print(results: &[(&Query, &Verdict)], output: Output) {
             println!("{:11}{}", "", printable(reason));
         }
         if !matches!(verdict, Verdict::Equal) {
-            println!("{:11}{}", "", printable(&Vec::from_iter(text.split_whitespace()).join(" ")));
+            println!(
+                "{:11}{}",
+                "",
+                printable(&text.split_whitespace().collect::<Vec<_>>().join(" "))
+            );
         }
     }
     let count = |word| results.iter().filter(|(_, verdict)| verdict.word() == word).count();

@@ -12,14 +12,15 @@ use tributary_rules::parse_file;
 
 use crate::rule_files::read_file;
 
-/// `$name`, `${name}`, `${name:format}` and `[[name]]`.
+/// Matches a reference to a dashboard's variable: `$name`, `${name}`, `${name:format}` or
+/// `[[name]]`.
 static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$(\w+)|\$\{(\w+)(?::(\w+))?\}|\[\[(\w+)\]\]").expect("the pattern is valid")
 });
 
 pub(super) struct Query {
     pub(super) file: String,
-    /// The title of its panel, or the name of its rule.
+    /// The title of the query's panel, or the name of its rule.
     pub(super) name: String,
     pub(super) text: String,
 }
@@ -29,7 +30,8 @@ pub(super) struct Query {
 pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
-    /// The user's values, and those of Grafana's own variables.
+    /// Creates the variables from the values that the user has given, and those of Grafana's
+    /// built-in variables.
     pub(super) fn new(given: Vec<(&str, &str)>, steps: Steps) -> Self {
         let step_s = steps.step / 1000;
         let range_s = (steps.end - steps.start) / 1000;
@@ -54,7 +56,8 @@ impl Variables {
         self
     }
 
-    /// An unknown variable stays, since `label_replace` has the same syntax.
+    /// Replaces the variables in a query by their values. An unknown variable stays, since
+    /// `label_replace` has the same syntax.
     fn fill(&self, query: &str) -> String {
         let value = |found: &Captures<'_>| {
             let name = [1, 2, 4].into_iter().find_map(|group| found.get(group));
@@ -68,21 +71,23 @@ impl Variables {
 fn saved_value(variable: &Value) -> String {
     let current = &variable["current"]["value"];
     let values = current.as_array().map_or(std::slice::from_ref(current), Vec::as_slice);
-    let values = Vec::from_iter(values.iter().filter_map(Value::as_str));
+    let values: Vec<_> = values.iter().filter_map(Value::as_str).collect();
     let is_pattern = variable["multi"] == true || variable["includeAll"] == true;
     match values[..] {
         [] if !is_pattern && variable["type"] != "query" => {
             variable["query"].as_str().unwrap_or_default().into()
         }
-        [] | ["$__all"] => {
-            variable["allValue"].as_str().filter(|all| !all.is_empty()).unwrap_or(".*").into()
-        }
-        [one] if !is_pattern => one.into(),
+        [] | ["$__all"] => variable["allValue"]
+            .as_str()
+            .filter(|pattern| !pattern.is_empty())
+            .unwrap_or(".*")
+            .into(),
+        [value] if !is_pattern => value.into(),
         // The pattern stands in a string of PromQL, whose backslashes are escaped once more.
         _ => {
             let escape =
                 |value: &&str| regex::escape(value).replace(r"\-", "-").replace('\\', r"\\");
-            let pattern = Vec::from_iter(values.iter().map(escape)).join("|");
+            let pattern = values.iter().map(escape).collect::<Vec<_>>().join("|");
             if values.len() > 1 { format!("({pattern})") } else { pattern }
         }
     }
@@ -97,7 +102,7 @@ pub(super) fn read(path: &Path, variables: &Variables) -> Result<Vec<Query>> {
         // Grafana's API puts a dashboard beside its metadata.
         let dashboard = root.get("dashboard").unwrap_or(&root);
         let variables = variables.clone().with_saved(dashboard);
-        visit(dashboard, ("", true), &mut |title, query| {
+        visit(dashboard, "", true, &mut |title, query| {
             found.push((title.to_owned(), variables.fill(query)));
         });
     } else {
@@ -110,8 +115,9 @@ pub(super) fn read(path: &Path, variables: &Variables) -> Result<Vec<Query>> {
         .collect())
 }
 
-/// Passes each query with the title of its panel to `take`. A part inherits its data source.
-fn visit(part: &Value, (title, is_promql): (&str, bool), take: &mut impl FnMut(&str, &str)) {
+/// Passes each PromQL query in a part of a dashboard to `take`, with the title of its panel. A part
+/// without a title or a data source of its own inherits `title` and `is_promql`.
+fn visit(part: &Value, title: &str, is_promql: bool, take: &mut impl FnMut(&str, &str)) {
     let title = part["title"].as_str().unwrap_or(title);
     let is_promql = match part["datasource"]["type"].as_str() {
         Some(kind) => kind.contains("prometheus") || kind.contains("metrics-datasource"),
@@ -123,7 +129,7 @@ fn visit(part: &Value, (title, is_promql): (&str, bool), take: &mut impl FnMut(&
     }
     let fields = part.as_object().into_iter().flat_map(|object| object.values());
     for below in fields.chain(part.as_array().into_iter().flatten()) {
-        visit(below, (title, is_promql), take);
+        visit(below, title, is_promql, take);
     }
 }
 
@@ -155,7 +161,7 @@ mod tests {
         let logs = json!({ "title": "Logs", "datasource": { "type": "loki" }, "targets": [{ "expr": "{a='b'}" }] });
         let row = json!({ "title": "Row", "panels": [{ "title": "Rate", "targets": [{ "expr": "up" }] }] });
         let mut found = Vec::new();
-        visit(&json!({ "panels": [logs, row] }), ("", true), &mut |title, query| {
+        visit(&json!({ "panels": [logs, row] }), "", true, &mut |title, query| {
             found.push(format!("{title} {query}"));
         });
         assert_eq!(found, ["Rate up"]);

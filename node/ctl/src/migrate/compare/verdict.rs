@@ -9,7 +9,7 @@ use tributary_query::selectors;
 use tributary_query::span_series::Views;
 use tributary_store::MetricSelector;
 
-/// Values count as equal within this share.
+/// The relative difference up to which two values count as equal.
 const ROUNDING: f64 = 1e-6;
 
 /// The series of a result, with their values by time.
@@ -25,25 +25,25 @@ pub(super) enum Verdict {
     Empty(String),
 }
 
-/// Which differences have a known reason.
+/// The criteria that decide which differences have a known reason.
 pub(super) struct Criteria {
-    /// They tell span metrics from other metrics.
+    /// The tenant's views, which tell span metrics from other metrics.
     pub(super) views: Views,
     /// The share by which averages may differ, such as 0.1.
     pub(super) tolerance: f64,
 }
 
 impl Verdict {
-    pub(super) fn of(query: &str, (old, new): (&Graph, &Graph), criteria: &Criteria) -> Verdict {
+    pub(super) fn compare(query: &str, old: &Graph, new: &Graph, criteria: &Criteria) -> Verdict {
         let Criteria { ref views, tolerance } = *criteria;
         let has_data = |graph: &Graph| graph.iter().any(|(_, points)| !points.is_empty());
         if !has_data(old) && !has_data(new) {
             return Verdict::Empty("neither server has data for it".into());
         }
         let [old_names, new_names] = [old, new].map(label_names);
-        let all = BTreeSet::from_iter(old_names.union(&new_names).copied());
-        let [old_sums, new_sums] = [old, new].map(|graph| summed_by(graph, &all));
-        let Some(first) = difference((&old_sums, &new_sums), points_differ) else {
+        let all_names: BTreeSet<_> = old_names.union(&new_names).copied().collect();
+        let [old_sums, new_sums] = [old, new].map(|graph| summed_by(graph, &all_names));
+        let Some(first) = difference(&old_sums, &new_sums, points_differ) else {
             return Verdict::Equal;
         };
         if !reads_span_metrics(query, views) {
@@ -52,26 +52,27 @@ impl Verdict {
 
         let mut reasons = Vec::new();
         let has_both = has_data(old) && has_data(new);
-        let shared = if has_both { &old_names & &new_names } else { all.clone() };
+        let shared = if has_both { &old_names & &new_names } else { all_names.clone() };
         let mut words = query.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        if let Some(label) = words.find(|word| all.contains(word) && !shared.contains(word)) {
+        if let Some(label) = words.find(|word| all_names.contains(word) && !shared.contains(word)) {
             return Verdict::Different(format!("only one server has the label {label}; {first}"));
         }
-        if shared != all {
-            let list = |names: &BTreeSet<&str>| Vec::from_iter(names - &shared).join(", ");
+        if shared != all_names {
+            let list = |names: &BTreeSet<&str>| {
+                names.difference(&shared).copied().collect::<Vec<_>>().join(", ")
+            };
             let sides = [("the old server", list(&old_names)), ("Tributary", list(&new_names))];
             let sides = sides.into_iter().filter(|(_, names)| !names.is_empty());
             reasons.extend(sides.map(|(server, names)| format!("only {server} has {names}")));
         }
         let [old, new] = [old, new].map(|graph| summed_by(graph, &shared));
-        if difference((&old, &new), points_differ).is_some() {
+        if difference(&old, &new, points_differ).is_some() {
             let has_rate = ["rate", "increase"].iter().any(|function| query.contains(function));
             let (left, reason) = if has_rate {
-                let left =
-                    difference((&old, &new), |old, new| averages_differ(old, new, tolerance));
+                let left = difference(&old, &new, |old, new| averages_differ(old, new, tolerance));
                 (left, "the old rates are estimates from samples, and arrive later")
             } else {
-                let left = difference((&old, &new), |old, new| gains_differ(old, new, tolerance));
+                let left = difference(&old, &new, |old, new| gains_differ(old, new, tolerance));
                 (left, "the counters have begun at other times")
             };
             if let Some(left) = left {
@@ -108,7 +109,8 @@ pub(super) fn with_classic_buckets(query: &str) -> Option<String> {
     let with_matcher = |found: &Captures<'_>| {
         if &found[1] == "{" { r#"_bucket{le!="","# } else { r#"_bucket{le!=""}["# }
     };
-    Some(BUCKETS.replace_all(query, with_matcher).into_owned()).filter(|changed| changed != query)
+    let changed = BUCKETS.replace_all(query, with_matcher).into_owned();
+    (changed != query).then_some(changed)
 }
 
 fn reads_span_metrics(query: &str, views: &Views) -> bool {
@@ -134,43 +136,49 @@ fn summed_by(graph: &Graph, names: &BTreeSet<&str>) -> BTreeMap<Labels, Points> 
             labels.set("le", bound);
         }
         let sum = sums.entry(labels).or_default();
-        points.iter().for_each(|(time, value)| *sum.entry(*time).or_default() += value);
+        for (time, value) in points {
+            *sum.entry(*time).or_default() += value;
+        }
     }
     sums
 }
 
 /// Describes the first series in which `differ` finds a difference, and says how many have one.
 fn difference(
-    (old, new): (&BTreeMap<Labels, Points>, &BTreeMap<Labels, Points>),
+    old: &BTreeMap<Labels, Points>,
+    new: &BTreeMap<Labels, Points>,
     differ: impl Fn(&Points, &Points) -> Option<String>,
 ) -> Option<String> {
     let none = Points::new();
-    let all = BTreeSet::from_iter(old.keys().chain(new.keys()));
-    let mut differing = all.iter().filter_map(|labels| {
+    let label_sets: BTreeSet<_> = old.keys().chain(new.keys()).collect();
+    let mut differing = label_sets.iter().filter_map(|labels| {
         Some((labels, differ(old.get(labels).unwrap_or(&none), new.get(labels).unwrap_or(&none))?))
     });
     let (labels, how) = differing.next()?;
     Some(format!(
         "{} of {} series differ, such as {labels}: {how}",
         differing.count() + 1,
-        all.len()
+        label_sets.len()
     ))
 }
 
 fn points_differ(old: &Points, new: &Points) -> Option<String> {
-    let is_same = |((old_time, old), (new_time, new)): ((&i64, &f64), (&i64, &f64))| {
-        old_time == new_time && is_near(*old, *new, ROUNDING)
-    };
-    (old.len() != new.len() || !old.iter().zip(new).all(is_same)).then(|| averages(old, new))
+    let is_same = old.len() == new.len()
+        && old.iter().zip(new).all(|((old_time, old), (new_time, new))| {
+            old_time == new_time && is_near(*old, *new, ROUNDING)
+        });
+    (!is_same).then(|| averages(old, new))
 }
 
-/// A missing rate counts as zero, since the two systems end an idle series at different times.
+/// Describes two series of rates if their averages differ by more than `tolerance`. A missing rate
+/// counts as zero, since the two systems end an idle series at different times.
 fn averages_differ(old: &Points, new: &Points, tolerance: f64) -> Option<String> {
     let [old_sum, new_sum] = [old, new].map(|points| points.values().sum::<f64>());
     (!is_near(old_sum, new_sum, tolerance)).then(|| averages(old, new))
 }
 
-/// Counters agree if they have gained the same. What is computed from them has to have the same level.
+/// Describes two series if they differ, where two counters agree if they have risen by the same
+/// amount. Other series, such as those computed from counters, need the same average.
 fn gains_differ(old: &Points, new: &Points, tolerance: f64) -> Option<String> {
     let gain = |points: &Points| Some(points.last_key_value()?.1 - points.first_key_value()?.1);
     match (gain(old), gain(new)) {
@@ -203,20 +211,23 @@ mod tests {
     type Series<'a> = (&'a [(&'a str, &'a str)], &'a [f64]);
 
     fn graph(series: &[Series<'_>]) -> Graph {
-        let one = |(labels, values): &Series<'_>| {
+        let convert = |(labels, values): &Series<'_>| {
             (
                 Labels::from_pairs(labels.iter().copied()),
                 (0..).zip(values.iter().copied()).collect(),
             )
         };
-        series.iter().map(one).collect()
+        series.iter().map(convert).collect()
     }
 
     #[test]
     fn only_span_metrics_have_known_reasons_to_differ() {
         let names = MetricNames { namespaces: vec!["requests".into()], ..Default::default() };
-        let of_tenant = MetricViews { names, ..Default::default() };
-        let criteria = &Criteria { views: Views { of_tenant, ..Views::default() }, tolerance: 0.1 };
+        let tenant_views = MetricViews { names, ..Default::default() };
+        let criteria = &Criteria {
+            views: Views { of_tenant: tenant_views, ..Views::default() },
+            tolerance: 0.1,
+        };
         let calls = "rate(traces_span_metrics_calls_total[5m])";
         let old =
             graph(&[(&[("instance", "a")], &[4.0, 6.0]), (&[("instance", "b")], &[5.0, 5.0])]);
@@ -233,9 +244,9 @@ mod tests {
             ("traces_span_metrics_calls_total", Graph::new(), "different"),
             ("rate(grpc_calls_total[5m])", graph(&[(&[], &[9.0, 11.0])]), "different"),
         ] {
-            let verdict = Verdict::of(query, (&old, &new), criteria);
+            let verdict = Verdict::compare(query, &old, &new, criteria);
             assert_eq!(verdict.word(), expected, "{query} {new:?}: {verdict:?}");
         }
-        assert_eq!(Verdict::of(calls, (&Graph::new(), &Graph::new()), criteria).word(), "empty");
+        assert_eq!(Verdict::compare(calls, &Graph::new(), &Graph::new(), criteria).word(), "empty");
     }
 }
