@@ -25,15 +25,15 @@ pub enum ShardCommand {
     /// Removes closed producers whose watermark is not above `until_ms`. From then on, a message
     /// with such a watermark from an unknown producer counts as one of an expired producer.
     ExpireProducers { until_ms: i64 },
-    /// A write of the core that evaluates rules. The answer is `Ack::ProducerClosed` once an
+    /// A write from the core that evaluates rules. The response is `Ack::ProducerClosed` once an
     /// evaluator with a higher `epoch` has written to the shard.
     FromEvaluator { epoch: u64, write: RuleWrite },
 }
 
-/// A write of the rule evaluator. Both kinds can be repeated.
+/// A write from the rule evaluator. Both kinds are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleWrite {
-    /// An encoded `DeltaSet` without deltas.
+    /// The samples that rules have recorded, as an encoded `DeltaSet` without deltas.
     Samples(Bytes),
     Delete(DeleteCommand),
 }
@@ -43,7 +43,8 @@ pub enum RuleWrite {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TimestampedCommand {
     pub(crate) command: ShardCommand,
-    /// `i64::MAX` if the sender had no clock: then no sample counts as too far in the future.
+    /// When the command was received. It is `i64::MAX` if the sender had no clock, and then no
+    /// sample counts as too far in the future.
     pub(crate) received_ms: i64,
 }
 

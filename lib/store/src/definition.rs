@@ -1,6 +1,7 @@
 //! Groups and stored series as the store names them: by their ids, or with their labels.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use tributary_model::codec::{DecodeError, Reader};
@@ -15,6 +16,7 @@ pub(crate) enum SeriesRef {
     Series(SeriesId),
 }
 
+/// A group or a stored series, with its id and its labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Definition {
     Group(GroupId, Arc<Group>),
@@ -25,18 +27,18 @@ pub(crate) enum Definition {
 /// place, which is several times as quick as decoding them.
 #[derive(Debug, Default)]
 pub struct EncodedGroups {
-    /// Each id with the start and the end of its group in `bytes`.
-    groups: Vec<(GroupId, usize, usize)>,
+    /// Each id with the range of its encoded group in `bytes`.
+    groups: Vec<(GroupId, Range<usize>)>,
     bytes: Vec<u8>,
     /// The lifetime of each group.
     lifetimes: Vec<TimeRange>,
 }
 
-/// A group or series that a search has come across.
+/// The id of a group or series that a search has found, and the days on which it has data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sighting {
     pub(crate) id: u128,
-    /// Whole days that include all those of the searched ones on which it has data.
+    /// A range of whole days that covers every searched day on which the group or series has data.
     pub(crate) lifetime: TimeRange,
 }
 
@@ -50,11 +52,11 @@ impl Sighting {
 impl EncodedGroups {
     /// The groups, in the order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = (GroupId, &[u8])> {
-        self.groups.iter().map(|(id, start, end)| (*id, &self.bytes[*start..*end]))
+        self.groups.iter().map(|(id, range)| (*id, &self.bytes[range.clone()]))
     }
 
-    /// The **lifetime** of each group, in the same order: whole days that include all its windows
-    /// in the range of the search.
+    /// The **lifetime** of each group, in the order of [`iter`](Self::iter): a range of whole days
+    /// that covers all of the group's windows in the range of the search.
     pub fn lifetimes(&self) -> &[TimeRange] {
         &self.lifetimes
     }
@@ -62,23 +64,25 @@ impl EncodedGroups {
     pub(crate) fn push(&mut self, id: GroupId, encoded: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(encoded);
-        self.groups.push((id, start, self.bytes.len()));
+        self.groups.push((id, start..self.bytes.len()));
     }
 
-    /// Has to follow the last [`push`](Self::push). Each group must have a sighting.
+    /// Sorts the groups by id, and takes their lifetimes from `sightings`, which must have one for
+    /// each group. Call it after the last [`push`](Self::push).
     pub(crate) fn finish(&mut self, mut sightings: Vec<Sighting>) {
-        self.groups.sort_by_key(|(id, ..)| *id);
+        self.groups.sort_by_key(|(id, _)| *id);
         sightings.sort_by_key(|sighting| sighting.id);
         let mut sightings = sightings.into_iter();
-        for (id, ..) in &self.groups {
+        for (id, _) in &self.groups {
             let sighting = sightings.find(|sighting| sighting.id == id.0);
             self.lifetimes.push(sighting.expect("the search has seen the group").lifetime);
         }
     }
 
     pub(crate) fn decode(&self) -> Result<BTreeMap<GroupId, Arc<Group>>, DecodeError> {
-        let decode = |(id, encoded)| Ok((id, Group::decode(&mut Reader::new(encoded))?.into()));
-        self.iter().map(decode).collect()
+        self.iter()
+            .map(|(id, encoded)| Ok((id, Group::decode(&mut Reader::new(encoded))?.into())))
+            .collect()
     }
 }
 

@@ -9,7 +9,8 @@ use tributary_proto::ProposeError;
 
 use crate::matcher::Matcher;
 
-/// Chosen by the client. A repeated request with the same id deletes nothing more.
+/// The id of a delete, chosen by the client. It makes the delete idempotent: a repeated request
+/// with the same id deletes nothing more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DeleteId(pub u128);
 
@@ -17,8 +18,9 @@ impl DeleteId {
     /// The highest 64 bits of the id of a delete that erases. Other ids are random, or hashes.
     const ERASES: u128 = (u64::MAX as u128) << 64;
 
-    /// The id of a delete that also takes its spans out of the counters. Its range must begin
-    /// before all data. Release 0.1.0 would apply it as any other delete, so it needs format level 2.
+    /// Makes the id of a delete that **erases**, which means that it also takes its spans out of
+    /// the counters. The range of such a delete must begin before all data. Release 0.1.0 would
+    /// apply it as any other delete, so it needs format level 2.
     pub fn erasing(random: u64) -> Self {
         DeleteId(Self::ERASES | u128::from(random))
     }
@@ -47,7 +49,8 @@ pub struct DeleteRequest {
     pub naming: Naming,
     /// Matchers for stored series.
     pub series: Vec<Matcher>,
-    /// Compared with the ends of windows and the timestamps of samples.
+    /// The time range to delete. It is compared with the ends of windows and the timestamps of
+    /// samples.
     pub range: TimeRange,
 }
 
@@ -60,7 +63,9 @@ impl DeleteRequest {
         w.u8(u8::from(self.groups.is_some()));
         for matchers in [self.groups.as_deref().unwrap_or_default(), &self.series] {
             w.varint(matchers.len() as u64);
-            matchers.iter().for_each(|matcher| matcher.encode(&mut w));
+            for matcher in matchers {
+                matcher.encode(&mut w);
+            }
         }
         self.naming.encode(&mut w);
         w.signed(self.range.from_ms);
@@ -96,8 +101,9 @@ impl DeleteRequest {
 pub struct DeleteCommand {
     pub id: DeleteId,
     pub tenant: Tenant,
-    /// Sorted, as `series` is.
+    /// The ids of the deleted groups, sorted.
     pub groups: Vec<GroupId>,
+    /// The ids of the deleted stored series, sorted.
     pub series: Vec<SeriesId>,
     /// The services of those `groups` that are aggregates or members of one. In the range, queries
     /// do not read the aggregates of these services.
@@ -115,7 +121,7 @@ pub struct DeleteCommand {
 )]
 pub struct PartlyDeleted {
     pub shards: usize,
-    /// One error for each such shard, which it names.
+    /// One error for each shard that did not confirm. The error names its shard.
     pub errors: Vec<ProposeError>,
 }
 
@@ -136,7 +142,8 @@ impl TimeRange {
         TimeRange { from_ms: self.from_ms.max(other.from_ms), to_ms: self.to_ms.min(other.to_ms) }
     }
 
-    /// Those of `ranges` that overlap this one. They must ascend, and not overlap each other.
+    /// Returns the part of `ranges` that overlaps this range. `ranges` must ascend, and not overlap
+    /// each other.
     pub(crate) fn overlapping(self, ranges: &[TimeRange]) -> &[TimeRange] {
         let later = &ranges[ranges.partition_point(|range| range.to_ms <= self.from_ms)..];
         &later[..later.partition_point(|range| range.from_ms < self.to_ms)]
@@ -154,11 +161,12 @@ impl fmt::Display for DeleteId {
 }
 
 impl DeleteCommand {
+    /// The number of groups and series that the delete names.
     pub(crate) fn series_refs(&self) -> usize {
         self.groups.len() + self.series.len()
     }
 
-    /// The approximate size of its encoding.
+    /// The approximate size of the encoded command, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.series_refs() * size_of::<u128>()
             + self.services.iter().map(String::len).sum::<usize>()
@@ -170,11 +178,17 @@ impl DeleteCommand {
         w.signed(self.range.from_ms);
         w.signed(self.range.to_ms);
         w.varint(self.groups.len() as u64);
-        self.groups.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
+        for id in &self.groups {
+            w.fixed(id.0.to_le_bytes());
+        }
         w.varint(self.series.len() as u64);
-        self.series.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
+        for id in &self.series {
+            w.fixed(id.0.to_le_bytes());
+        }
         w.varint(self.services.len() as u64);
-        self.services.iter().for_each(|service| w.str(service));
+        for service in &self.services {
+            w.str(service);
+        }
     }
 
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -183,8 +197,8 @@ impl DeleteCommand {
         let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };
         let groups = ids(r)?.into_iter().map(GroupId).collect();
         let series = ids(r)?.into_iter().map(SeriesId).collect();
-        let services = (0..r.varint()?).map(|_| r.str().map(str::to_owned));
-        let services = services.collect::<Result<_, _>>()?;
+        let services =
+            (0..r.varint()?).map(|_| r.str().map(str::to_owned)).collect::<Result<_, _>>()?;
         Ok(DeleteCommand { id, tenant, groups, series, services, range })
     }
 }

@@ -5,19 +5,20 @@ use tributary_model::{GroupId, Tenant};
 
 use crate::delete::ids;
 
-/// Removes the sums of the expired months of groups without retained data. If one receives data
-/// again, its counters start at zero. Labels and samples expire with their days, without a command.
+/// The command that removes groups without retained data, by deleting the sums of their expired
+/// months. If such a group receives data again, its counters start at zero. Labels and samples
+/// expire with their days, without a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpireSeries {
     pub tenant: Tenant,
-    /// If there are none, the scan is complete: every group without data after `until_ms` has been
-    /// removed.
+    /// The groups to remove. An empty list says that the scan is complete: every group without data
+    /// after `until_ms` has been removed.
     pub groups: Vec<GroupId>,
-    /// Data that ended later is not touched. At most the start of the first month that has retained
-    /// data.
+    /// The time up to which data is removed. It is at most the start of the first month that has
+    /// retained data.
     pub until_ms: i64,
-    /// How many entries the shard had applied when they were found to be without data. If others
-    /// came between, the command does nothing.
+    /// The number of log entries that the shard had applied when the scan found the groups without
+    /// data. If it has applied more entries since, the command does nothing.
     pub after: Option<u64>,
 }
 
@@ -27,7 +28,9 @@ impl ExpireSeries {
         w.signed(self.until_ms);
         w.varint_u64(self.after.map_or(0, |after| after + 1));
         w.varint(self.groups.len() as u64);
-        self.groups.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
+        for id in &self.groups {
+            w.fixed(id.0.to_le_bytes());
+        }
     }
 
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {

@@ -5,7 +5,8 @@ use tributary_model::{Family, METRIC_NAME, Naming};
 use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
 
-/// A longer list of services would hardly narrow a search.
+/// The maximum number of services in a matcher that is derived from one on `job`. A longer list
+/// would hardly narrow a search.
 const MAX_SERVICES: usize = 256;
 
 /// Selects groups by the labels that a [`Naming`] gives their fields. Matchers on the metric name
@@ -30,26 +31,33 @@ impl<'a> GroupSelector<'a> {
             label_matchers: matchers
                 .iter()
                 .copied()
-                .filter(|one| one.name() != METRIC_NAME)
+                .filter(|matcher| matcher.name() != METRIC_NAME)
                 .collect(),
             family_matchers: metrics.family_matchers(),
-            service_matchers: matchers.iter().filter_map(|one| services_of(one, naming)).collect(),
+            service_matchers: matchers
+                .iter()
+                .filter_map(|matcher| service_matcher(matcher, naming))
+                .collect(),
             metrics,
         }
     }
 
-    /// The matchers for the index, in which the key of a group's family has the place of the metric
-    /// name. `None` if no group is selected.
+    /// The matchers to search the index with. In the index, the key of a group's family takes the
+    /// place of the metric name. Returns `None` if no group is selected.
     pub(crate) fn index_matchers(&self) -> Option<Vec<&Matcher>> {
         let derived = self.family_matchers.as_ref()?.iter().chain(&self.service_matchers);
         Some(self.label_matchers.iter().copied().chain(derived).collect())
     }
 }
 
-/// The services that may have the jobs which a matcher names. Namespaces and services can have
-/// slashes of their own.
-fn services_of(matcher: &Matcher, naming: &Naming) -> Option<Matcher> {
-    let jobs = matcher.named_values().filter(|_| naming.is_job(matcher.name()))?;
+/// Derives a matcher on the service from a matcher that names values of `job`. Namespaces and
+/// services can have slashes of their own, so every suffix of a job after a slash may be the
+/// service.
+fn service_matcher(matcher: &Matcher, naming: &Naming) -> Option<Matcher> {
+    if !naming.is_job(matcher.name()) {
+        return None;
+    }
+    let jobs = matcher.named_values()?;
     let mut services = Vec::new();
     for job in jobs {
         let starts = job.match_indices('/').map(|(slash, _)| slash + 1).chain([0]);

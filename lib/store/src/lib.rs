@@ -57,8 +57,8 @@ pub use shard::{
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;
 
-/// A shard panics in the middle of applying a batch of the tenant with this name. Tests use that as
-/// a bug.
+/// The name of a tenant whose batches make a shard panic while it applies them. Tests use it to
+/// inject a bug.
 #[cfg(feature = "testing")]
 pub const PANICKING_TENANT: &str = "panics-when-applied";
 

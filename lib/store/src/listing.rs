@@ -17,9 +17,9 @@ pub enum ListingSubject {
 
 /// Distinct label names, label values or series, up to a limit.
 ///
-/// Of names and values it keeps the first ones in sort order, so the result does not depend on the
-/// order in which shards are read. Of series it keeps those that were added first, so that a search
-/// can end at the limit.
+/// For names and values it keeps the first ones in sort order, so the result does not depend on the
+/// order in which shards are read. For series it keeps those that were added first, so that a
+/// search can end at the limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
     subject: ListingSubject,
@@ -37,7 +37,8 @@ impl Listing {
         &self.subject
     }
 
-    /// The names or the values.
+    /// The label names or label values that have been collected. It is empty in a listing of
+    /// series.
     pub fn texts(&self) -> &BTreeSet<String> {
         &self.texts
     }
@@ -58,10 +59,13 @@ impl Listing {
         self.texts.is_empty() && self.series.is_empty()
     }
 
-    /// Adds what the subject asks of one series.
+    /// Adds one series: its label names, its value of the listed label, or its whole label set,
+    /// depending on the subject.
     pub fn add(&mut self, labels: &Labels) {
         if self.subject != ListingSubject::Series {
-            self.texts_of(labels).into_iter().for_each(|text| self.add_text(text));
+            for text in self.texts_in(labels) {
+                self.add_text(text);
+            }
         } else if !self.is_complete() {
             self.series.insert(labels.clone());
         }
@@ -97,7 +101,7 @@ impl Listing {
         }
     }
 
-    /// Whether nothing that is added can change the listing any more.
+    /// Whether a listing of series has reached its limit, so that nothing can change it any more.
     pub(crate) fn is_complete(&self) -> bool {
         self.series.len() >= self.limit
     }
@@ -107,7 +111,7 @@ impl Listing {
         if self.subject == ListingSubject::Series {
             return !self.is_complete();
         }
-        self.texts_of(labels).into_iter().any(|text| self.wants_text(text))
+        self.texts_in(labels).into_iter().any(|text| self.wants_text(text))
     }
 
     /// Whether this name or value would change the listing.
@@ -115,13 +119,15 @@ impl Listing {
         self.text_bound().is_none_or(|bound| text < bound) && !self.texts.contains(text)
     }
 
-    /// Once the limit is reached, only texts that sort before this one are taken.
+    /// The last text of a listing that has reached its limit. Only texts that sort before it are
+    /// still taken. `None` while the listing is below its limit.
     pub(crate) fn text_bound(&self) -> Option<&str> {
         if self.texts.len() < self.limit { None } else { self.texts.last().map(String::as_str) }
     }
 
-    /// The names or the value that the subject asks of these labels.
-    pub(crate) fn texts_of<'a>(&self, labels: &'a Labels) -> Vec<&'a str> {
+    /// The texts that a series with these labels contributes: all label names, or the value of the
+    /// listed label.
+    pub(crate) fn texts_in<'a>(&self, labels: &'a Labels) -> Vec<&'a str> {
         match &self.subject {
             ListingSubject::Names => labels.iter().map(|(name, _)| name).collect(),
             ListingSubject::Values(name) => labels.get(name).into_iter().collect(),

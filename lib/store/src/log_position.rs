@@ -1,10 +1,11 @@
 //! A position in a shard's log, as entries, checkpoints and exports state it.
 
-/// How many entries of a log something contains.
+/// A position in a shard's log: the number of entries up to it, and the leader that proposed the
+/// last one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPosition {
     pub entries: u64,
-    /// The leader that proposed the last of them.
+    /// The leader that proposed the last entry before this position.
     pub leader: Leader,
 }
 

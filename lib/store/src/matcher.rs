@@ -32,7 +32,7 @@ pub enum MatchOp {
     NotRegex,
 }
 
-/// In the order of their codes.
+/// All operators. The position of each is its code in the encoding of a matcher.
 const MATCH_OPS: [MatchOp; 4] =
     [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
 
@@ -47,8 +47,9 @@ pub struct Matcher {
 
 #[derive(Clone, Debug)]
 enum Pattern {
-    /// The sorted values of a pattern that only lists some, as `(cart|pay)` does. Dashboards and
-    /// the service map list thousands, for which an automaton would take long to build.
+    /// The sorted values of a pattern that is only a list of alternatives, such as `(cart|pay)`.
+    /// Dashboards and the service map list thousands, for which an automaton would take long to
+    /// build.
     Values(Arc<[String]>),
     Regex(Regex),
 }
@@ -56,16 +57,18 @@ enum Pattern {
 /// Says which label values a matcher must be tested with. All other values give the same result.
 #[derive(Clone, Debug)]
 pub(crate) struct CandidateValues {
+    /// Whether the values that have none of the `prefixes` pass the matcher.
     pub(crate) others_pass: bool,
-    /// May overlap.
+    /// The prefixes of the values that must be tested. They may overlap.
     pub(crate) prefixes: Vec<ValuePrefix>,
 }
 
 /// All values with a common prefix, or a single value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ValuePrefix {
-    /// May end within a character.
+    /// The bytes of the prefix, which may end within a UTF-8 character.
     pub(crate) start: Vec<u8>,
+    /// True if this stands only for the value `start`, and not for longer ones.
     pub(crate) is_exact: bool,
 }
 
@@ -141,7 +144,10 @@ impl Matcher {
 
     /// All values that pass, if the matcher names them, as `="cart"` and `=~"cart|pay"` do.
     pub(crate) fn named_values(&self) -> Option<&[String]> {
-        self.listed_values().filter(|_| matches!(self.op, MatchOp::Equal | MatchOp::Regex))
+        match self.op {
+            MatchOp::Equal | MatchOp::Regex => self.listed_values(),
+            MatchOp::NotEqual | MatchOp::NotRegex => None,
+        }
     }
 
     /// The values that the matcher names exactly, be it to let them pass or to exclude them.
@@ -161,7 +167,9 @@ impl Matcher {
     pub fn matches(&self, value: &str) -> bool {
         let by_regex = || match &self.pattern {
             None => false,
-            Some(Pattern::Values(all)) => all.binary_search_by(|one| (**one).cmp(value)).is_ok(),
+            Some(Pattern::Values(values)) => {
+                values.binary_search_by(|listed| (**listed).cmp(value)).is_ok()
+            }
             Some(Pattern::Regex(regex)) => regex.is_match(value),
         };
         match self.op {
@@ -185,8 +193,8 @@ impl Matcher {
     }
 }
 
-/// Candidates of `=` and `=~`. The negated operators have the same ones, and the opposite
-/// `others_pass`.
+/// These constructors make the candidates of `=` and `=~`. The negated operators have the same
+/// prefixes, and the opposite `others_pass`.
 impl CandidateValues {
     fn from_value(value: &str) -> Self {
         let prefixes = vec![ValuePrefix { start: value.into(), is_exact: true }];
@@ -194,9 +202,11 @@ impl CandidateValues {
     }
 
     fn from_values(values: &[String]) -> Self {
-        let exact = |value: &String| ValuePrefix { start: value.clone().into(), is_exact: true };
         let prefixes = if values.len() <= MAX_PREFIXES {
-            values.iter().map(exact).collect()
+            values
+                .iter()
+                .map(|value| ValuePrefix { start: value.clone().into(), is_exact: true })
+                .collect()
         } else {
             vec![ValuePrefix { start: Vec::new(), is_exact: false }]
         };

@@ -4,6 +4,7 @@ use tributary_model::{Family, METRIC_NAME, Metric, Naming};
 
 use crate::matcher::{MatchOp, Matcher, ValuePrefix};
 
+/// Decides which span metrics the matchers on `__name__` select, for each metric family.
 #[derive(Clone)]
 pub struct MetricSelector<'a> {
     names: Vec<&'a Matcher>,
@@ -13,14 +14,17 @@ pub struct MetricSelector<'a> {
 }
 
 impl<'a> MetricSelector<'a> {
-    /// Matchers on other labels are ignored.
+    /// Prepares a selector from the matchers on `__name__`. Matchers on other labels are ignored.
     pub fn new(matchers: impl IntoIterator<Item = &'a Matcher>, naming: &'a Naming) -> Self {
         let names = matchers.into_iter().filter(|matcher| matcher.name() == METRIC_NAME).collect();
-        let none = MetricSelector { names, naming, built_in: Default::default() };
-        if none.exact_name().is_some_and(|name| !naming.may_be_name(name)) {
-            return none;
+        let selector = MetricSelector { names, naming, built_in: Default::default() };
+        if selector.exact_name().is_some_and(|name| !naming.may_be_name(name)) {
+            return selector;
         }
-        MetricSelector { built_in: Family::BUILT_IN.map(|family| none.search(&family)), ..none }
+        MetricSelector {
+            built_in: Family::BUILT_IN.map(|family| selector.search(&family)),
+            ..selector
+        }
     }
 
     /// The selected metrics of a family.
@@ -32,8 +36,8 @@ impl<'a> MetricSelector<'a> {
         }
     }
 
-    /// Whether the name of some sum may match. Tenants choose these names, so the sums cannot be
-    /// listed.
+    /// Whether the matchers may select a metric of a [`Family::Sum`]. Tenants choose the names of
+    /// these, so they cannot be listed and tested one by one.
     pub fn may_select_sums(&self) -> bool {
         let prefix = self.naming.prefix().as_bytes();
         let may_be_sum = |ValuePrefix { start, is_exact }: &ValuePrefix| {
@@ -54,7 +58,8 @@ impl<'a> MetricSelector<'a> {
         })
     }
 
-    /// The family and the metric of a name that has to be equal.
+    /// The family and the metric that an `=` matcher on the metric name selects. `None` if there is
+    /// no such matcher, or its name is not that of a span metric.
     pub fn named(&self) -> Option<(Family, Metric)> {
         self.naming.parse(self.exact_name()?)
     }
@@ -63,7 +68,8 @@ impl<'a> MetricSelector<'a> {
         Some(self.names.iter().find(|matcher| matcher.op() == MatchOp::Equal)?.value())
     }
 
-    /// The families that may have selected metrics. One sum stands for all of them.
+    /// The families that may have selected metrics. A single [`Family::Sum`] with an empty name
+    /// stands for all sums.
     pub(crate) fn families(&self) -> Vec<Family> {
         let built_in = Family::BUILT_IN.into_iter();
         let selected = built_in.filter(|family| !self.metrics(family).is_empty());
@@ -81,17 +87,18 @@ impl<'a> MetricSelector<'a> {
         }
         let unselected =
             Family::BUILT_IN.into_iter().filter(|family| self.metrics(family).is_empty());
-        let matchers = Vec::from_iter(
-            unselected.chain([Family::Otlp]).map(|family| matcher(MatchOp::NotEqual, &family)),
-        );
+        let matchers: Vec<_> = unselected
+            .chain([Family::Otlp])
+            .map(|family| matcher(MatchOp::NotEqual, &family))
+            .collect();
         (matchers.len() <= Family::BUILT_IN.len() || self.may_select_sums()).then_some(matchers)
     }
 
     fn search(&self, family: &Family) -> Vec<Metric> {
         let is_named = self.exact_name().is_some();
         let unlisted = if is_named { family.unlisted_metrics() } else { &[] };
-        let all = family.metrics().iter().chain(unlisted).copied();
-        all.filter(|metric| self.matches(family, *metric)).collect()
+        let candidates = family.metrics().iter().chain(unlisted).copied();
+        candidates.filter(|metric| self.matches(family, *metric)).collect()
     }
 
     fn matches(&self, family: &Family, metric: Metric) -> bool {

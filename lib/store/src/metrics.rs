@@ -95,8 +95,8 @@ metric_specs! {
 }
 
 impl StoreMetrics {
-    pub(crate) fn count(&self, answer: &Result<Ack, ProposeError>) {
-        let counter = match answer {
+    pub(crate) fn count(&self, response: &Result<Ack, ProposeError>) {
+        let counter = match response {
             Ok(Ack::Applied | Ack::AppliedInPart) => &self.applied,
             Ok(Ack::Duplicate) => &self.duplicates,
             Ok(Ack::OutOfSequence(_)) => &self.resends,
@@ -108,7 +108,8 @@ impl StoreMetrics {
         counter.add(1);
     }
 
-    /// Passes the sizes of these runs to `change`, each with the gauge that includes it.
+    /// Calls `change` with each size of these run lists, in memory and on disk, and with the gauge
+    /// that counts that size.
     pub(crate) fn each_run_gauge<'a>(
         &self,
         lists: impl Iterator<Item = (&'a Tenant, &'a RunList)>,

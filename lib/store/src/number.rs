@@ -4,6 +4,7 @@ use bytes::Bytes;
 use tributary_disk::Disk;
 use xxhash_rust::xxh3::xxh3_64;
 
+/// The result of reading a file that should hold one number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     /// The file does not exist.

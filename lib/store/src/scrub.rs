@@ -40,7 +40,7 @@ pub struct Scrubber {
     disk: Arc<dyn Disk>,
     /// Interval between two rounds. Zero: rounds start on request only.
     every: Duration,
-    /// Decides when a round is due.
+    /// The clock that decides when a round is due.
     clock: Arc<dyn Clock>,
     requested: Arc<Notify>,
     progress: watch::Sender<Progress>,
@@ -62,7 +62,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// How often to check whether a round is due. The clock may be changed meanwhile, so one long sleep
 /// would not do.
 const CHECK_EVERY: Duration = Duration::from_secs(600);
-/// Failed attempts after which a shard is skipped until the next round.
+/// The number of failed attempts after which a shard is skipped until the next round.
 const TRIES: u32 = 10;
 /// The backoff after a failed attempt.
 const RETRY_BACKOFF: Duration = Duration::from_secs(2);
@@ -130,10 +130,13 @@ impl Scrubber {
                 Ok(page) => {
                     failed = 0;
                     self.progress.send_modify(|progress| progress.rows += page.rows);
-                    (shard, cursor) = match page.next {
-                        Some(next) => (shard, next),
-                        None => (shard + 1, ScrubCursor::default()),
-                    };
+                    match page.next {
+                        Some(next) => cursor = next,
+                        None => {
+                            shard += 1;
+                            cursor = ScrubCursor::default();
+                        }
+                    }
                 }
                 Err(error) if failed < TRIES && !self.is_failed(shard) => {
                     warn!(shard, %error, "cannot read the shard's rows, will try again");
@@ -219,9 +222,12 @@ impl ScrubCheckpoint {
         let mut words = line.split(' ');
         let shard = words.next()?.parse().ok()?;
         let family = words.next()?.parse().ok()?;
-        let from = words.next()?.as_bytes().chunks(2);
-        let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
-        let from = from.map(byte).collect::<Option<_>>()?;
+        let from = words
+            .next()?
+            .as_bytes()
+            .chunks(2)
+            .map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok())
+            .collect::<Option<_>>()?;
         Some(ScrubCheckpoint { ended_ms, position: Some((shard, ScrubCursor { family, from })) })
     }
 }

@@ -39,7 +39,7 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        // So that the largest batches, of a million groups, fit into a segment many times.
+        // The segments are so large that the largest batches, of a million groups, fit many times.
         let log =
             streams::Options { segment_bytes: 64 << 20, max_bytes: 16 << 30, ..Default::default() };
         Options {
@@ -54,8 +54,8 @@ impl Default for Options {
 }
 
 impl Options {
-    /// A shard's share of the log for the entries after its checkpoint. It may keep as much again
-    /// in front of the checkpoint. The rest of the log is for members that are down.
+    /// A shard's share of the log for the entries after its checkpoint, in bytes. The shard may
+    /// keep as much again before the checkpoint. The rest of the log is for replicas that are down.
     pub fn usual_log_bytes(&self) -> u64 {
         (self.log.max_bytes / 4).min(1 << 30) / u64::from(self.shards)
     }
@@ -71,6 +71,7 @@ const LOG_DIR: &str = "log";
 const DAMAGED_LOG_DIR: &str = "log.damaged";
 const COUNT_FILE: &str = "shards/COUNT";
 
+/// All shards of a node with their shared log, ready to be [run](Self::run).
 pub struct Store {
     log: StreamsService,
     shards: Vec<Shard>,
@@ -113,39 +114,39 @@ impl Store {
                 opened => opened?,
             };
             let exports = Arc::new(Exports::open(disk.clone()).await);
-            let all = || (0..options.shards).map(ShardId);
-            let opening = all().map(|shard| {
-                let part = options.usual_log_bytes();
-                let options = ShardOptions {
-                    shard,
-                    shards: options.shards,
-                    head_bytes: options.head_bytes / usize::from(options.shards),
-                    index_cache_bytes: options.index_cache_bytes / usize::from(options.shards),
-                    active_series_bytes: options.active_series_bytes / usize::from(options.shards),
-                    log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
-                    phase: phase(consensus.node_number(), shard),
-                };
-                Shard::open(
-                    disk.clone(),
-                    streams.clone(),
-                    options,
-                    to_create.contains(&shard),
-                    permits.clone(),
-                    metrics.clone(),
-                    consensus.clone(),
-                )
-            });
+            let shard_ids = || (0..options.shards).map(ShardId);
+            let opening: Vec<_> = shard_ids()
+                .map(|shard| {
+                    let part = options.usual_log_bytes();
+                    let options = ShardOptions {
+                        shard,
+                        shards: options.shards,
+                        head_bytes: options.head_bytes / usize::from(options.shards),
+                        index_cache_bytes: options.index_cache_bytes / usize::from(options.shards),
+                        active_series_bytes: options.active_series_bytes
+                            / usize::from(options.shards),
+                        log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
+                        phase: phase(consensus.node_number(), shard),
+                    };
+                    Shard::open(
+                        disk.clone(),
+                        streams.clone(),
+                        options,
+                        to_create.contains(&shard),
+                        permits.clone(),
+                        metrics.clone(),
+                        consensus.clone(),
+                    )
+                })
+                .collect();
             // Wait for all shards, also when some have failed: if the process ends while RocksDB is
             // opening a database, it crashes.
             let (shards, channels): (Vec<_>, Vec<_>) =
-                futures::stream::iter(Vec::from_iter(opening))
-                    .buffered(OPENED_AT_ONCE)
-                    .unzip()
-                    .await;
-            let failed = channels
+                futures::stream::iter(opening).buffered(OPENED_AT_ONCE).unzip().await;
+            let failed: Vec<_> = channels
                 .iter()
-                .filter_map(|channels: &ShardChannels| channels.handle.view()?.err());
-            let failed: Vec<_> = failed.collect();
+                .filter_map(|channels: &ShardChannels| channels.handle.view()?.err())
+                .collect();
             if !has_peers
                 && failed.len() == channels.len()
                 && let Some(first) = failed.into_iter().next()
@@ -155,7 +156,7 @@ impl Store {
             let mut handles = Vec::new();
             let mut proposers = Vec::new();
             let mut replicas = Vec::new();
-            for (shard, channels) in all().zip(channels) {
+            for (shard, channels) in shard_ids().zip(channels) {
                 let ShardChannels { handle, proposals, replica_state } = channels;
                 replicas.push(Replica {
                     shard,
@@ -209,8 +210,8 @@ impl Store {
             log.spawn("the Raft log", |stop| self.log.run(stop));
             let mut shards = TaskGroup::default();
             for proposer in self.proposers {
-                // It keeps nothing between two entries. The edges send the batches of the entry that
-                // it was building again.
+                // A proposer keeps no state between two entries, so it can be restarted. The edges
+                // resend the batches of the entry that it was building.
                 let proposer = Arc::new(Mutex::new(proposer));
                 shards.spawn_restarting("the proposer of a shard", move || {
                     let proposer = proposer.clone();
@@ -220,13 +221,14 @@ impl Store {
             for shard in self.shards {
                 shards.spawn("the task of a shard", |stop| shard.run(stop));
             }
-            let run = shards.supervise(shutdown.requested().map(Ok));
-            log.supervise(run.map(Ok)).await;
+            let supervised = shards.supervise(shutdown.requested().map(Ok));
+            log.supervise(supervised.map(Ok)).await;
         })
     }
 }
 
-/// A fraction that is spread evenly over the shards of a node, and over consecutive nodes.
+/// The phase of a shard on a node: a fraction below 1 that is spread evenly over the shards of a
+/// node, and over consecutive nodes.
 fn phase(node: u64, shard: ShardId) -> f64 {
     const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
     node.wrapping_add(shard.0.into()).wrapping_mul(GOLDEN_RATIO) as f64 / (u64::MAX as f64 + 1.0)

@@ -16,6 +16,7 @@ use crate::export::{ExportError, Exports, Manifest, Part, ReadExported};
 use crate::metrics::StoreMetrics;
 use crate::shard::{ScrubCursor, ScrubPage, ShardFailure, ShardHandle, View};
 
+/// A cheap handle through which other tasks use all shards of a node.
 #[derive(Clone)]
 pub struct StoreHandle {
     pub(crate) shards: Arc<[ShardHandle]>,
@@ -24,7 +25,8 @@ pub struct StoreHandle {
     pub(crate) exports: Arc<Exports>,
     pub(crate) metrics: Arc<StoreMetrics>,
     pub(crate) budgets: Arc<[NamedBudget]>,
-    /// Gives each command its time of receipt. Without a clock that is the latest possible time.
+    /// The clock that gives each command its time of receipt. Without a clock, that is the latest
+    /// possible time.
     pub(crate) clock: Option<Arc<dyn Clock>>,
 }
 
@@ -97,8 +99,8 @@ impl StoreHandle {
     /// call with the same id until it succeeds.
     pub async fn delete(&self, deletion: DeleteRequest) -> Result<(), PartlyDeleted> {
         let deletion = Arc::new(deletion);
-        let answers = join_all(self.shards.iter().map(|shard| shard.delete(deletion.clone())));
-        let errors: Vec<_> = answers.await.into_iter().filter_map(Result::err).collect();
+        let responses = join_all(self.shards.iter().map(|shard| shard.delete(deletion.clone())));
+        let errors: Vec<_> = responses.await.into_iter().filter_map(Result::err).collect();
         if errors.is_empty() {
             return Ok(());
         }
@@ -120,7 +122,7 @@ impl StoreHandle {
     pub async fn expire_series(&self, tenant: &Tenant) -> Result<(), ProposeError> {
         let mut done = Ok(());
         for shard in &*self.shards {
-            done = done.and(expire_series_of(shard, tenant).await);
+            done = done.and(expire_series_in_shard(shard, tenant).await);
         }
         done
     }
@@ -163,7 +165,7 @@ impl StoreHandle {
     /// Exports shards into files under `name`, where they stay until [`release`](Self::release) is
     /// called. Shards accept data meanwhile. The export contains everything that was acknowledged
     /// before the call. If a shard fails or the future is dropped, there is no export.
-    pub async fn export(&self, name: &str, of: &[ShardId]) -> Result<Manifest, ExportError> {
+    pub async fn export(&self, name: &str, shards: &[ShardId]) -> Result<Manifest, ExportError> {
         let draft = self.exports.begin(name).await?;
         let part = |shard: &ShardId| {
             let shard = *shard;
@@ -180,7 +182,7 @@ impl StoreHandle {
             }
         };
         let exported = async {
-            let parts: Vec<Result<Part, ExportError>> = join_all(of.iter().map(part)).await;
+            let parts: Vec<Result<Part, ExportError>> = join_all(shards.iter().map(part)).await;
             let mut parts = parts.into_iter().collect::<Result<Vec<_>, _>>()?;
             for part in &mut parts {
                 part.files = draft.hash_files(part.shard).await?;
@@ -251,7 +253,7 @@ impl StoreHandle {
     }
 }
 
-/// Tests of the edge propose to a store that belongs to no cluster.
+/// Lets the tests of the edge propose to a store that belongs to no cluster.
 #[async_trait]
 impl Shards for StoreHandle {
     async fn count(&self) -> u16 {
@@ -271,7 +273,7 @@ impl Shards for StoreHandle {
     }
 }
 
-async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), ProposeError> {
+async fn expire_series_in_shard(shard: &ShardHandle, tenant: &Tenant) -> Result<(), ProposeError> {
     // Skip a failed shard: it is scanned once it is open again.
     let Some(Ok(view)) = shard.view() else { return Ok(()) };
     if !view.has_expired_months(tenant) {
@@ -296,6 +298,7 @@ async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), Pr
     if !is_complete {
         return Ok(());
     }
-    let all = ExpireSeries { tenant: tenant.clone(), groups: Vec::new(), until_ms, after: None };
-    shard.propose(ShardCommand::from(all).into()).await.map(drop)
+    let completion =
+        ExpireSeries { tenant: tenant.clone(), groups: Vec::new(), until_ms, after: None };
+    shard.propose(ShardCommand::from(completion).into()).await.map(drop)
 }

@@ -18,7 +18,7 @@ const FILES_AT_ONCE: usize = 2;
 pub type ReadExported =
     Arc<dyn Fn(String) -> BoxFuture<'static, tributary_disk::Result<Option<Bytes>>> + Send + Sync>;
 
-/// An exported shard, with the way to its files.
+/// An exported shard to import: its part of the manifest, and a function that reads its files.
 pub struct Import {
     pub part: Part,
     pub read: ReadExported,
@@ -35,14 +35,15 @@ impl Import {
         to: &str,
     ) -> Result<(), ExportError> {
         disk.create_dir(to).await?;
-        let wanted = BTreeSet::from_iter(self.part.files.iter().map(|file| &file.name));
+        let wanted: BTreeSet<_> = self.part.files.iter().map(|file| &file.name).collect();
         for name in disk.list(to).await? {
             if !wanted.contains(&name) {
                 disk.remove(&format!("{to}/{name}")).await?;
             }
         }
-        let fetches = self.part.files.iter().map(|file| self.fetch(disk, file, current, to));
-        let mut fetched = stream::iter(Vec::from_iter(fetches)).buffer_unordered(FILES_AT_ONCE);
+        let fetches: Vec<_> =
+            self.part.files.iter().map(|file| self.fetch(disk, file, current, to)).collect();
+        let mut fetched = stream::iter(fetches).buffer_unordered(FILES_AT_ONCE);
         while let Some(FetchedFile { path, content }) = fetched.try_next().await? {
             // A file that was found is written again too: an earlier sync of it may have failed.
             disk.remove(&path).await?;

@@ -32,13 +32,14 @@ pub struct Part {
     pub shard: ShardId,
     /// Number of log entries that the shard had applied.
     pub entries: u64,
-    /// The leader that proposed the last of them.
+    /// The leader that proposed the last applied entry.
     pub leader: Leader,
     /// Number of the shard's last checkpoint.
     pub commit: u64,
     pub files: Vec<FileSum>,
 }
 
+/// The name, size and checksum of an exported file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileSum {
     pub name: String,
@@ -105,7 +106,10 @@ impl Manifest {
             "shard" => {
                 let shard = ShardId(number(&mut words)?);
                 let mut named = |name| {
-                    words.next().filter(|word| *word == name).and_then(|_| number(&mut words))
+                    if words.next()? != name {
+                        return None;
+                    }
+                    number(&mut words)
                 };
                 let entries = named("entries")?;
                 let leader = Leader { term: named("term")?, node: named("node")? };
@@ -121,7 +125,10 @@ impl Manifest {
             }
             _ => return None,
         }
-        words.next().is_none().then_some(())
+        if words.next().is_some() {
+            return None;
+        }
+        Some(())
     }
 }
 

@@ -47,8 +47,8 @@ const MAX_NAME_BYTES: usize = 64;
 /// The directory that contains all exports.
 pub(crate) struct Exports {
     disk: Arc<dyn Disk>,
-    /// Held while an export is made or released. While it is held, any other unfinished export is a
-    /// leftover.
+    /// The lock that is held while an export is made or released. So to its holder, any other
+    /// unfinished export is a leftover.
     lock: Mutex<()>,
 }
 
@@ -70,7 +70,7 @@ impl Exports {
     }
 
     pub(crate) async fn begin(&self, name: &str) -> Result<UnfinishedExport<'_>> {
-        let dir = dir_of(name)?;
+        let dir = export_dir(name)?;
         let _lock = self.lock.lock().await;
         self.remove_leftovers().await?;
         if !self.disk.list(&dir).await?.is_empty() {
@@ -85,13 +85,13 @@ impl Exports {
 
     /// All finished exports, with their names.
     pub(crate) async fn list(&self) -> Result<Vec<(String, Manifest)>> {
-        let mut all = Vec::new();
+        let mut exports = Vec::new();
         for name in self.names().await? {
-            let dir = dir_of(&name)?;
+            let dir = export_dir(&name)?;
             if !self.is_unfinished(&dir).await? {
                 match read(&*self.disk, &dir).await {
                     // Without a manifest, it may be an export that is being copied here.
-                    Ok(manifest) => all.extend(manifest.map(|manifest| (name, manifest))),
+                    Ok(manifest) => exports.extend(manifest.map(|manifest| (name, manifest))),
                     Err(error @ ExportError::Damaged { .. }) => {
                         warn!(%error, "a damaged export is not listed; it can be released");
                     }
@@ -99,7 +99,7 @@ impl Exports {
                 }
             }
         }
-        Ok(all)
+        Ok(exports)
     }
 
     pub(crate) async fn release(&self, name: &str) -> Result<()> {
@@ -138,7 +138,7 @@ impl Exports {
 
     /// Returns the folder of an export.
     async fn find(&self, name: &str) -> Result<String> {
-        let dir = dir_of(name)?;
+        let dir = export_dir(name)?;
         if self.disk.list(&dir).await?.is_empty() {
             return Err(ExportError::Unknown { name: name.to_owned() });
         }
@@ -148,11 +148,12 @@ impl Exports {
     /// Names of the exports. Ignores files with other names.
     async fn names(&self) -> tributary_disk::Result<Vec<String>> {
         let mut names = self.disk.list(DIR).await?;
-        names.retain(|name| dir_of(name).is_ok());
+        names.retain(|name| export_dir(name).is_ok());
         Ok(names)
     }
 
-    /// Removes leftovers. No export may be in progress.
+    /// Removes what unfinished exports and interrupted removals have left on disk. No export may be
+    /// in progress.
     async fn remove_leftovers(&self) -> tributary_disk::Result<()> {
         self.disk.remove_dir(REMOVED_DIR).await?;
         for name in self.names().await? {
@@ -209,7 +210,7 @@ async fn read(disk: &dyn Files, dir: &str) -> Result<Option<Manifest>> {
     Ok(Some(Manifest::parse(&text).map_err(|reason| damaged(&path, reason))?))
 }
 
-fn dir_of(name: &str) -> Result<String> {
+fn export_dir(name: &str) -> Result<String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if name.is_empty() || name.len() > MAX_NAME_BYTES || !name.bytes().all(is_plain) {
         return Err(ExportError::BadName { name: name.chars().take(MAX_NAME_BYTES).collect() });

@@ -22,7 +22,8 @@ pub(super) fn pack(values: &[u64], least: u64, width: u32) -> Vec<u8> {
     out
 }
 
-/// Unpacks some of the integers in `packed`. It is fastest if 16 more bytes follow them.
+/// Unpacks the integers at `indexes` from `packed`, and adds `least` to each. It is fastest if 16
+/// more bytes follow them in `packed`.
 pub(super) fn unpack(
     packed: &[u8],
     indexes: std::ops::Range<usize>,

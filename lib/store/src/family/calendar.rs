@@ -3,8 +3,9 @@
 use time::{Date, Duration, OffsetDateTime};
 use tributary_runtime::DAY_MS;
 
-/// The calendar repeats after this many years, which have `CYCLE_DAYS` days.
+/// The number of years after which the Gregorian calendar repeats.
 const CYCLE_YEARS: i64 = 400;
+/// The number of days in [`CYCLE_YEARS`] years.
 const CYCLE_DAYS: i64 = 146_097;
 
 /// Returns the start of the month that contains `time_ms`. Saturates instead of overflowing.

@@ -36,7 +36,8 @@ pub(super) const PCO_MIN_DELTAS_LEN: usize = 512;
 const PCO_MIN_SPARSE_LEN: usize = 32;
 /// Maximum length of a column that pco compresses in one chunk.
 const PCO_MAX_LEN: usize = 1 << 24;
-/// A thread's buffer shrinks to this many values at its next use after a longer column.
+/// The maximum number of values that a thread's decoding buffer keeps room for. After a longer
+/// column, it shrinks to this at its next use.
 const MAX_KEPT_BUFFER_LEN: usize = 1 << 16;
 /// Compression level of pco, chosen by the measurements of decision 0011.
 const PCO_LEVEL: usize = 8;
@@ -56,7 +57,7 @@ pub(super) fn write(values: &[u64], w: &mut Writer) {
     write_with_pco_from(PCO_MIN_LEN, values, w);
 }
 
-pub(super) fn write_of_deltas(values: &[u64], w: &mut Writer) {
+pub(super) fn write_for_deltas(values: &[u64], w: &mut Writer) {
     write_with_pco_from(PCO_MIN_DELTAS_LEN, values, w);
 }
 
@@ -332,9 +333,8 @@ mod tests {
                     |at: u64| (u64::MAX >> (64 - bits)) / (1 + at.wrapping_mul(at) % 11 / 10);
                 let values =
                     (0..len).map(|at| if at % every == 0 { value(at as u64 / 3) } else { 0 });
-                let values = Vec::from_iter(
-                    values.zip(0..).map(|(value, at)| value >> u64::from(at % 97 == 0)),
-                );
+                let values: Vec<_> =
+                    values.zip(0..).map(|(value, at)| value >> u64::from(at % 97 == 0)).collect();
                 let bytes = written(&values);
                 assert!(read(&mut Reader::new(&bytes), len) == Ok(values), "{len} of {bits} bits");
             }

@@ -19,7 +19,7 @@ pub(crate) struct CheckpointRow {
     pub(crate) id: u64,
     /// Number of log entries that the checkpoint contains.
     pub(crate) applied: u64,
-    /// The leader that proposed the last of them.
+    /// The leader that proposed the last applied entry.
     pub(crate) leader: Leader,
 }
 
@@ -56,13 +56,13 @@ pub(crate) const DIGESTS_KEPT: usize = 128;
 
 const COMMIT_KEY: &[u8] = b"commit";
 const PRODUCER_PREFIX: &[u8] = b"source/";
-/// Followed by the tenant: see [`super::RetentionCutoffs`].
+/// The key prefix of a tenant's [`super::RetentionCutoffs`]. The tenant follows it.
 const CUTOFFS_PREFIX: &[u8] = b"kept/";
 const LAYOUT_PREFIX: &[u8] = b"layout/";
 const LAYOUT_V1: u8 = 2;
-/// Followed by the number of the log entry that made the delete.
+/// The key prefix of a tombstone. The number of the log entry that made the delete follows it.
 const TOMBSTONE_PREFIX: &[u8] = b"deleted/";
-/// Followed by the number of the run.
+/// The key prefix of a run's description. The number of the run follows it.
 const RUN_PREFIX: &[u8] = b"run/";
 const RUN_V1: u8 = 1;
 const GARBAGE_V1: u8 = 2;
@@ -106,7 +106,9 @@ impl ProducerState {
             w.signed(self.watermark_ms);
             w.u8(u8::from(self.closed) | u8::from(self.is_suspended) << 1);
             w.varint(self.digests.len() as u64);
-            self.digests.iter().for_each(|digest| w.fixed(digest.0.to_le_bytes()));
+            for digest in &self.digests {
+                w.fixed(digest.0.to_le_bytes());
+            }
         })
     }
 
@@ -132,7 +134,7 @@ pub(crate) enum StateRow {
     Checkpoint(CheckpointRow),
     Producer(ProducerId, ProducerState),
     RetentionCutoffs(Tenant, RetentionCutoffs),
-    /// With the time at which a batch with this layout was last received.
+    /// A tenant's bucket layout, and the time at which a batch with this layout was last received.
     Layout(Tenant, Layout, i64),
     Tombstone(Tombstone),
     Run(Tenant, Run),
@@ -146,18 +148,18 @@ pub(crate) enum StateRow {
 }
 
 impl StateRow {
-    pub(crate) fn key_of_producer(producer: ProducerId) -> Vec<u8> {
+    pub(crate) fn producer_key(producer: ProducerId) -> Vec<u8> {
         [PRODUCER_PREFIX, &producer.to_bytes()].concat()
     }
 
-    pub(crate) fn key_of_run(number: u64) -> Vec<u8> {
+    pub(crate) fn run_key(number: u64) -> Vec<u8> {
         [RUN_PREFIX, &number.to_be_bytes()].concat()
     }
 
     pub(crate) fn key(&self) -> Vec<u8> {
         match self {
             StateRow::Checkpoint(_) => COMMIT_KEY.to_vec(),
-            StateRow::Producer(producer, _) => StateRow::key_of_producer(*producer),
+            StateRow::Producer(producer, _) => StateRow::producer_key(*producer),
             StateRow::RetentionCutoffs(tenant, _) => {
                 [CUTOFFS_PREFIX, tenant.as_str().as_bytes()].concat()
             }
@@ -167,8 +169,8 @@ impl StateRow {
             }
             StateRow::Tombstone(deleted) => [TOMBSTONE_PREFIX, &deleted.at.to_be_bytes()].concat(),
             StateRow::EvaluatorEpoch(_) => EVALUATOR_EPOCH_KEY.to_vec(),
-            StateRow::Run(_, run) => StateRow::key_of_run(run.number),
-            StateRow::Garbage(rows) => StateRow::key_of_run(rows.number),
+            StateRow::Run(_, run) => StateRow::run_key(run.number),
+            StateRow::Garbage(rows) => StateRow::run_key(rows.number),
             StateRow::ExpiredProducers(_) => EXPIRED_PRODUCERS_KEY.to_vec(),
             StateRow::IngestedSamples(tenant, month_ms, _) => {
                 [INGESTED_PREFIX, &month_ms.to_be_bytes(), tenant.as_str().as_bytes()].concat()

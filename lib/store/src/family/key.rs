@@ -6,7 +6,7 @@ use tributary_disk::KeyRange;
 #[derive(Debug)]
 pub(crate) struct KeyWriter(Vec<u8>);
 
-/// The length of the key of a chunk.
+/// The length in bytes of the longest key, which is that of a chunk.
 const LONGEST_KEY_BYTES: usize = 33;
 
 impl KeyWriter {
@@ -44,18 +44,18 @@ impl KeyWriter {
 }
 
 /// The range of all keys that begin with `prefix`.
-pub(crate) fn all_of(prefix: Vec<u8>) -> KeyRange {
+pub(crate) fn prefix_range(prefix: Vec<u8>) -> KeyRange {
     let end = after_prefix(&prefix);
     (prefix, end)
 }
 
 /// The range that contains only this key.
-pub(crate) fn one(key: Vec<u8>) -> KeyRange {
+pub(crate) fn single_key_range(key: Vec<u8>) -> KeyRange {
     let end = after_key(&key);
     (key, end)
 }
 
-/// The next possible key.
+/// Returns the smallest key that is greater than `key`.
 pub(crate) fn after_key(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }

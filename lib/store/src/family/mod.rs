@@ -23,7 +23,7 @@ pub(crate) mod tombstone;
 
 pub use calendar::date;
 pub(crate) use envelope::{Damaged, check as check_envelope, open, seal};
-pub(crate) use key::{KeyWriter, after_key, after_prefix, all_of, one};
+pub(crate) use key::{KeyWriter, after_key, after_prefix, prefix_range, single_key_range};
 pub(crate) use partition::{DAY, DAY_MS, Day, EIGHT_HOURS, HOUR, TimePartition};
 pub(crate) use tier::CutoffsByTenant;
 pub use tier::{RetentionCutoffs, Tier};

@@ -21,7 +21,7 @@ pub(crate) struct Day(pub(crate) i32);
 impl Day {
     /// The day of the window that ends at `end_ms`. Times that are too far away give the first or
     /// the last day.
-    pub(crate) fn of(end_ms: i64) -> Self {
+    pub(crate) fn containing(end_ms: i64) -> Self {
         Day(day_of(end_ms).clamp(i32::MIN.into(), i32::MAX.into()) as i32)
     }
 
@@ -127,8 +127,8 @@ mod tests {
     #[test]
     fn a_range_overlaps_and_contains_partitions() {
         let range = |from_ms, to_ms| TimeRange { from_ms, to_ms };
-        assert_eq!(Vec::from_iter(HOUR.starts(range(H, 3 * H))), [H, 2 * H]);
-        assert_eq!(Vec::from_iter(HOUR.starts(range(H - 1, 2 * H + 1))), [0, H, 2 * H]);
+        assert_eq!(HOUR.starts(range(H, 3 * H)).collect::<Vec<_>>(), [H, 2 * H]);
+        assert_eq!(HOUR.starts(range(H - 1, 2 * H + 1)).collect::<Vec<_>>(), [0, H, 2 * H]);
         assert_eq!(HOUR.starts(range(H, H)).count(), 0);
         assert_eq!(HOUR.starts(range(i64::MAX - 1, i64::MAX)).count(), 1);
         assert_eq!(HOUR.whole_in(range(H, 3 * H)), Some(range(H, 3 * H)));

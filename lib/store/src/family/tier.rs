@@ -36,9 +36,10 @@ pub struct RetentionCutoffs {
     pub raw_ms: i64,
     pub minutes_ms: i64,
     pub hours_ms: i64,
-    /// Exemplars have a cutoff of their own.
+    /// The time before which exemplars have expired, independently of the tiers.
     pub exemplars_ms: i64,
-    /// Stored samples have a cutoff of their own, and only one resolution.
+    /// The time before which stored samples have expired. They have only one resolution, and so no
+    /// tiers.
     pub samples_ms: i64,
 }
 
@@ -89,7 +90,8 @@ impl Default for RetentionCutoffs {
 const CUTOFFS_V1: u8 = 2;
 
 impl RetentionCutoffs {
-    /// Moves the cutoffs forward to those of `other`, rounded down to whole days. None moves back.
+    /// Returns these cutoffs moved forward to those of `other`, rounded down to whole days. No
+    /// cutoff moves back.
     #[must_use]
     pub(crate) fn moved(self, other: RetentionCutoffs) -> Self {
         let day = |time: i64| time.saturating_sub(time.rem_euclid(DAY_MS));
@@ -117,7 +119,7 @@ impl RetentionCutoffs {
         self.tier(end).unwrap_or(Tier::Hours)
     }
 
-    /// The end of the stored window that contains this one.
+    /// Returns the end of the stored window or rollup that contains the window with this `end`.
     pub fn window(self, end: WindowEnd) -> WindowEnd {
         self.storage_tier(end).window_end(end)
     }

@@ -11,7 +11,7 @@ use crate::delete::DeleteCommand;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     pub(crate) delete: Arc<DeleteCommand>,
-    /// The series expired: its counter sums are removed as well.
+    /// True if the tombstone is for expired series. Their counter sums are then removed as well.
     pub(crate) is_expired_series: bool,
     /// The tenant's retention cutoffs at the time of the delete. They determine the width of
     /// windows, and thus which windows were in the deleted range.
@@ -44,8 +44,9 @@ impl Tombstone {
             let commit = Some(r.varint()?).filter(|commit| *commit > 0);
             let cutoffs = RetentionCutoffs::read(r)?;
             let delete = DeleteCommand::decode(r)?;
-            let is_sorted = delete.groups.is_sorted() && delete.series.is_sorted();
-            is_sorted.then_some(()).ok_or(DecodeError::Bad("delete: order"))?;
+            if !delete.groups.is_sorted() || !delete.series.is_sorted() {
+                return Err(DecodeError::Bad("delete: order"));
+            }
             Ok(Tombstone { delete: Arc::new(delete), is_expired_series, cutoffs, at, commit })
         })
     }

@@ -14,9 +14,9 @@ where
     let mut numbers = HashMap::new();
     let mut terms = Vec::new();
     let mut found = Vec::new();
-    for (id, definition, of) in series {
+    for (id, definition, member_terms) in series {
         let from = terms.len();
-        for term in of.into_iter().filter(|(_, value)| !value.is_empty()) {
+        for term in member_terms.into_iter().filter(|(_, value)| !value.is_empty()) {
             let next = numbers.len() as u32;
             terms.push(*numbers.entry(term).or_insert(next));
         }
@@ -25,13 +25,14 @@ where
     found.sort_unstable_by_key(|((id, _), _)| *id);
     found.dedup_by_key(|((id, _), _)| *id);
 
-    let terms_of_each = found.iter().map(|(_, of)| &terms[of.clone()]);
+    let terms_of_each = found.iter().map(|(_, range)| &terms[range.clone()]);
     let by_term = OrdinalsByTerm::new(numbers.len(), terms_of_each);
-    let members = Vec::from_iter(found.iter().map(|(member, _)| *member));
+    let members: Vec<_> = found.iter().map(|(member, _)| *member).collect();
     let mut builder = TermRowBuilder::new(&members);
     for (field, values) in by_field(numbers) {
-        let values = values.into_iter().map(|(value, number)| (value, by_term.ordinals(number)));
-        builder.push_field(field, &Vec::from_iter(values));
+        let values: Vec<_> =
+            values.into_iter().map(|(value, number)| (value, by_term.ordinals(number))).collect();
+        builder.push_field(field, &values);
     }
     builder.finish()
 }
@@ -44,7 +45,9 @@ fn by_field<'a>(numbers: HashMap<(&'a str, &'a str), u32>) -> Vec<(&'a str, Vec<
     }
     let mut fields: Vec<_> = fields.into_iter().collect();
     fields.sort_by_cached_key(|(field, _)| term::key(field, b""));
-    fields.iter_mut().for_each(|(_, values)| values.sort_unstable());
+    for (_, values) in &mut fields {
+        values.sort_unstable();
+    }
     fields
 }
 
@@ -55,16 +58,19 @@ struct OrdinalsByTerm {
 }
 
 impl OrdinalsByTerm {
-    /// `series` gives the numbers of each one's terms.
+    /// Inverts `series`, which gives the term numbers of each group or series. `terms` is the
+    /// number of distinct terms.
     fn new<'a>(terms: usize, series: impl Iterator<Item = &'a [u32]> + Clone) -> Self {
         let mut ends = vec![0; terms];
-        series.clone().flatten().for_each(|term| ends[*term as usize] += 1);
-        let mut all = 0;
+        for term in series.clone().flatten() {
+            ends[*term as usize] += 1;
+        }
+        let mut total = 0;
         for end in &mut ends {
             // The start of the term's ordinals. Filling them in moves it to their end.
-            all += std::mem::replace(end, all);
+            total += std::mem::replace(end, total);
         }
-        let mut by_term = OrdinalsByTerm { ordinals: vec![0; all], ends };
+        let mut by_term = OrdinalsByTerm { ordinals: vec![0; total], ends };
         for (ordinal, terms) in (0..).zip(series) {
             for term in terms {
                 let at = &mut by_term.ends[*term as usize];

@@ -9,6 +9,7 @@ use super::row;
 use super::term::TermRange;
 use crate::family::Damaged;
 
+/// The first row of an index part, which describes its other rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Directory {
     pub(super) series: u32,
@@ -17,7 +18,7 @@ pub(crate) struct Directory {
     pub(super) firsts: Keys,
 }
 
-/// Keys in one buffer. There are hundreds, of which a search reads a few.
+/// A list of keys that share one buffer. There are hundreds, of which a search reads a few.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     bytes: Vec<u8>,
@@ -53,7 +54,9 @@ impl Directory {
                 w.varint(field.values);
             }
             w.varint(self.firsts.len() as u64);
-            (0..self.firsts.len()).for_each(|row| w.bytes(self.firsts.get(row)));
+            for row in 0..self.firsts.len() {
+                w.bytes(self.firsts.get(row));
+            }
         })
     }
 
@@ -66,13 +69,13 @@ impl Directory {
     }
 
     /// The term rows that contain values of a field.
-    pub(crate) fn rows_of(&self, field: &str) -> Range<u32> {
+    pub(crate) fn rows_for_field(&self, field: &str) -> Range<u32> {
         self.rows_in(&TermRange::for_values(field))
     }
 
     pub(super) fn rows_in(&self, terms: &TermRange) -> Range<u32> {
-        let begun = self.firsts.many(|first| first <= terms.from.as_slice());
-        let end = self.firsts.many(|first| first < terms.to.as_slice());
+        let begun = self.firsts.partition_point(|first| first <= terms.from.as_slice());
+        let end = self.firsts.partition_point(|first| first < terms.to.as_slice());
         // The range may begin within the row before.
         begun.max(1) as u32..end as u32 + 1
     }
@@ -102,13 +105,13 @@ impl Keys {
         &self.bytes[from..self.ends[at]]
     }
 
-    /// Number of keys for which `is_so` is true. These must come before all others.
-    fn many(&self, is_so: impl Fn(&[u8]) -> bool) -> usize {
+    /// The number of leading keys for which `predicate` is true. These must come before all others.
+    fn partition_point(&self, predicate: impl Fn(&[u8]) -> bool) -> usize {
         let mut from = 0;
         let mut to = self.len();
         while from < to {
             let middle = from.midpoint(to);
-            if is_so(self.get(middle)) { from = middle + 1 } else { to = middle }
+            if predicate(self.get(middle)) { from = middle + 1 } else { to = middle }
         }
         from
     }

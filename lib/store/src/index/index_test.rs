@@ -20,7 +20,8 @@ fn part(series: &TestSeries) -> Vec<Vec<u8>> {
     }))
 }
 
-/// Here, every field that begins with a label's name may carry the label.
+/// Searches a part, and returns the matching ids. Every field whose name begins with a label's name
+/// may carry that label.
 fn search(part: &[Vec<u8>], matchers: &[Matcher]) -> Result<Vec<u128>, Damaged> {
     let directory = Directory::decode(&part[0])?;
     let carries: Vec<_> =
@@ -61,8 +62,8 @@ fn expected(series: &TestSeries, matchers: &[Matcher]) -> Vec<u128> {
             _ => m.matches("") || carrying.into_iter().any(|field| m.matches(value(field))),
         }
     };
-    let all = series.iter().filter(|(_, terms)| matchers.iter().all(|m| passes(terms, m)));
-    all.map(|(id, _)| *id).collect()
+    let matching = series.iter().filter(|(_, terms)| matchers.iter().all(|m| passes(terms, m)));
+    matching.map(|(id, _)| *id).collect()
 }
 
 fn matcher(name: &str, op: MatchOp, value: &str) -> Matcher {
@@ -70,8 +71,8 @@ fn matcher(name: &str, op: MatchOp, value: &str) -> Matcher {
 }
 
 /// Ids that are distributed like hashes.
-fn id(of: usize) -> u128 {
-    (of as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
+fn id(number: usize) -> u128 {
+    (number as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
 }
 
 const VALUES: [&str; 9] = ["", "a", "b", "ab", "a\0", "GET /a", "GET /b", "é", "\u{10ffff}"];
@@ -99,8 +100,8 @@ fn matchers() -> impl Strategy<Value = Vec<Matcher>> {
     let name = select(&["one", "two", "unique", "none"][..]);
     let plain = (select(&[MatchOp::Equal, MatchOp::NotEqual][..]), select(&VALUES[..]));
     let regex = (select(&[MatchOp::Regex, MatchOp::NotRegex][..]), select(&PATTERNS[..]));
-    let one = (name, prop_oneof![plain, regex]);
-    vec(one.prop_map(|(name, (op, value))| matcher(name, op, value)), 0..4)
+    let any_matcher = (name, prop_oneof![plain, regex]);
+    vec(any_matcher.prop_map(|(name, (op, value))| matcher(name, op, value)), 0..4)
 }
 
 proptest! {
@@ -114,12 +115,12 @@ proptest! {
         series in series(),
         parts in vec(vec(any::<Index>(), 0..20), 0..4),
     ) {
-        let all: Vec<_> = series.into_iter().collect();
+        let all_series: Vec<_> = series.into_iter().collect();
         let pick = |chosen: &Vec<Index>| -> TestSeries {
-            if all.is_empty() {
+            if all_series.is_empty() {
                 return TestSeries::new();
             }
-            chosen.iter().map(|index| index.get(&all).clone()).collect()
+            chosen.iter().map(|index| index.get(&all_series).clone()).collect()
         };
         let parts: Vec<TestSeries> = parts.iter().map(pick).collect();
         let merged = merge(&parts.iter().map(part).collect::<Vec<_>>());
@@ -144,7 +145,7 @@ fn a_search_reads_only_rows_that_may_match() {
     let series = many();
     let part = part(&series);
     let directory = Directory::decode(&part[0]).expect("its own");
-    assert!(directory.rows_of("name").len() > 2);
+    assert!(directory.rows_for_field("name").len() > 2);
     let rows = |op, value| {
         let matcher = matcher("name", op, value);
         let alone = std::slice::from_ref(&matcher);
@@ -156,7 +157,7 @@ fn a_search_reads_only_rows_that_may_match() {
     assert_eq!(rows(MatchOp::NotEqual, "GET /00007"), 1);
     assert_eq!(rows(MatchOp::Regex, "GET /00007|GET /08999"), 2);
     assert_eq!(rows(MatchOp::Regex, "GET /0010.*"), 1);
-    assert_eq!(rows(MatchOp::Regex, ".*7"), directory.rows_of("name").len());
+    assert_eq!(rows(MatchOp::Regex, ".*7"), directory.rows_for_field("name").len());
     assert_eq!(rows(MatchOp::Regex, ".*"), 0);
 }
 
@@ -178,7 +179,8 @@ fn largest_values_have_the_most_series() {
     let fields = directory.fields().iter().map(|field| (field.name.as_str(), field.values));
     assert_eq!(fields.collect::<Vec<_>>(), [("kind", 2), ("name", 9000), ("region", 1)]);
     let top = |field| {
-        let rows = directory.rows_of(field).map(|row| &part[row as usize]).collect::<Vec<_>>();
+        let rows =
+            directory.rows_for_field(field).map(|row| &part[row as usize]).collect::<Vec<_>>();
         largest(&directory, field, &rows, 2).expect("its own")
     };
     assert_eq!(top("kind"), [("client".into(), 4500), ("server".into(), 4500)]);
@@ -244,13 +246,13 @@ const PINNED: [&str; 3] = [
 /// Thirty times the fields would take 900 times as long if each field looked at all series.
 #[test]
 fn a_part_with_very_many_fields_is_built_in_linear_time() {
-    let names = Vec::from_iter((0..120_000).map(|number| format!("l{number}")));
+    let names: Vec<_> = (0..120_000).map(|number| format!("l{number}")).collect();
     let timed = |fields: &[String]| {
         let began = std::time::Instant::now();
         build(fields.iter().zip(0..).map(|(name, id)| (id, &[][..], [(name.as_str(), "v")])));
         began.elapsed()
     };
     let few = timed(&names[..4_000]);
-    let all = timed(&names);
-    assert!(all < 300 * few, "{few:?} for a thirtieth, and {all:?} for all");
+    let many = timed(&names);
+    assert!(many < 300 * few, "{few:?} for a thirtieth, and {many:?} for all");
 }

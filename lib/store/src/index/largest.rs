@@ -9,8 +9,8 @@ use super::term::TermRange;
 use super::term_rows::TermRow;
 use crate::family::Damaged;
 
-/// Returns at most `most` values of a field with their number of series, the largest first. `rows`
-/// must be those of [`Directory::rows_of`].
+/// Returns the `most` values of a field that have the most series, each with its number of series,
+/// the largest first. `rows` must be those of [`Directory::rows_for_field`].
 pub(crate) fn largest<R: AsRef<[u8]>>(
     directory: &Directory,
     field: &str,
@@ -18,7 +18,7 @@ pub(crate) fn largest<R: AsRef<[u8]>>(
     most: usize,
 ) -> Result<Vec<(String, u64)>, Damaged> {
     let mut largest = BinaryHeap::new();
-    for (number, row) in row::numbered(directory.rows_of(field), rows)? {
+    for (number, row) in row::numbered(directory.rows_for_field(field), rows)? {
         let row = TermRow::decode(number, row)?;
         row.each(&TermRange::for_values(field), |value, number| {
             largest.push((Reverse(row.ordinals(number)?.len()), value.to_owned()));

@@ -12,12 +12,12 @@ use crate::run::{Chunk, ChunkBuilder};
 /// Number of members in each row but the last.
 pub(crate) const MEMBERS_PER_ROW: u32 = 64;
 
-/// A row that has been checked, for the cache.
+/// A member row whose checksum has been verified, in the form in which the index cache keeps it.
 pub(crate) struct MemberRow {
     chunk: Vec<u8>,
 }
 
-/// One group or series of a row.
+/// One group or series in a member row.
 #[derive(Clone)]
 pub(crate) struct Member {
     row: Arc<MemberRow>,
@@ -28,7 +28,9 @@ pub(crate) struct Member {
 pub(super) fn encode(members: &[(u128, &[u8])], first_row: u32) -> impl Iterator<Item = Vec<u8>> {
     let mut chunk = ChunkBuilder::default();
     (first_row..).zip(members.chunks(MEMBERS_PER_ROW as usize)).map(move |(number, members)| {
-        members.iter().for_each(|(id, definition)| chunk.push(*id, definition));
+        for (id, definition) in members {
+            chunk.push(*id, definition);
+        }
         row::seal(number, |w| chunk.write(w))
     })
 }
@@ -48,8 +50,10 @@ impl MemberRow {
     pub(crate) fn member(self: &Arc<Self>, ordinal: u32) -> Result<Member, DecodeError> {
         let at = (ordinal % MEMBERS_PER_ROW) as usize;
         let chunk = self.chunk()?;
-        let id = (at < chunk.len()).then(|| chunk.id(at)).ok_or(DecodeError::Truncated)?;
-        Ok(Member { row: Arc::clone(self), at, id })
+        if at >= chunk.len() {
+            return Err(DecodeError::Truncated);
+        }
+        Ok(Member { row: Arc::clone(self), at, id: chunk.id(at) })
     }
 
     fn chunk(&self) -> Result<Chunk<'_>, DecodeError> {
@@ -58,7 +62,7 @@ impl MemberRow {
 }
 
 impl Member {
-    /// Returns its encoded definition.
+    /// Returns the encoded definition of the group or series.
     pub(crate) fn definition(&self) -> Result<&[u8], DecodeError> {
         self.row.chunk()?.entry(self.at)
     }

@@ -14,8 +14,8 @@ use crate::family::Damaged;
 pub(crate) fn merge<R: AsRef<[u8]>>(parts: &[Vec<R>]) -> Result<Vec<Vec<u8>>, Damaged> {
     let parts =
         parts.iter().map(|rows| DecodedPart::decode(rows)).collect::<Result<Vec<_>, _>>()?;
-    let mut members = Vec::from_iter(parts.iter().flat_map(|part| &part.members).copied());
-    // The stable sort is faster here and below, as it uses the sorted runs in its input.
+    let mut members: Vec<_> = parts.iter().flat_map(|part| &part.members).copied().collect();
+    // The stable sort is faster here and below, as it uses the sorted sequences in its input.
     members.sort_by_key(|(id, _)| *id);
     members.dedup_by_key(|(id, _)| *id);
     let ordinals: Vec<_> = parts.iter().map(|part| part.ordinals_among(&members)).collect();
@@ -66,19 +66,22 @@ pub(crate) fn all_members<R: AsRef<[u8]>>(rows: &[R]) -> Result<Vec<(u128, &[u8]
 /// Moves the values of a field to the builder, if it has any.
 fn push_field(field: &str, values: &mut Vec<(String, Vec<u32>)>, builder: &mut TermRowBuilder<'_>) {
     if !values.is_empty() {
-        let borrowed = values.iter().map(|(value, ordinals)| (value.as_str(), ordinals.as_slice()));
-        builder.push_field(field, &Vec::from_iter(borrowed));
+        let borrowed: Vec<_> =
+            values.iter().map(|(value, ordinals)| (value.as_str(), ordinals.as_slice())).collect();
+        builder.push_field(field, &borrowed);
         values.clear();
     }
 }
 
+/// Translates the ordinals `found` in an input part to those of the merged part, and appends them
+/// to `to`. `ordinals` has the new ordinal for each old one.
 fn add(found: Ordinals, ordinals: &[u32], to: &mut Vec<u32>) -> Result<(), DecodeError> {
-    let ordinal = |of: u32| ordinals.get(of as usize).ok_or(DecodeError::Bad("index: ordinal"));
+    let ordinal = |old: u32| ordinals.get(old as usize).ok_or(DecodeError::Bad("index: ordinal"));
     match found {
-        Ordinals::One(one) => to.push(*ordinal(one)?),
+        Ordinals::One(old) => to.push(*ordinal(old)?),
         Ordinals::Many(bitmap) => {
-            for one in bitmap {
-                to.push(*ordinal(one)?);
+            for old in bitmap {
+                to.push(*ordinal(old)?);
             }
         }
     }
@@ -109,9 +112,9 @@ impl<'a> DecodedPart<'a> {
         Ok(part)
     }
 
-    /// Positions of the part's members in `all`, the sorted members of all parts.
-    fn ordinals_among(&self, all: &[(u128, &[u8])]) -> Vec<u32> {
-        let mut others = (0..).zip(all);
+    /// The positions of this part's members in `merged`, the sorted members of all parts.
+    fn ordinals_among(&self, merged: &[(u128, &[u8])]) -> Vec<u32> {
+        let mut others = (0..).zip(merged);
         let ordinal = |(id, _): &(u128, _)| {
             others.find(|(_, (other, _))| other == id).map(|(ordinal, _)| ordinal)
         };

@@ -29,7 +29,7 @@ pub(super) fn open<'a, T>(
     })
 }
 
-/// Pairs each row with its number. Fails if their numbers differ.
+/// Pairs each row with its number. Fails if there are not as many rows as numbers.
 pub(super) fn numbered<'a, T: ?Sized + 'a>(
     numbers: impl ExactSizeIterator<Item = u32>,
     rows: &'a [impl AsRef<T>],

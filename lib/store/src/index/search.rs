@@ -33,11 +33,12 @@ pub(crate) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// Returns `None` if no series can match.
+    /// Begins a search for the series that meet all conditions. Returns `None` if no series can
+    /// match.
     pub(crate) fn new(directory: &Directory, conditions: &[Condition<'a>]) -> Option<Self> {
         let with_fields = conditions.iter().map(|Condition { matcher, carries }| {
             let fields = directory.fields().iter().filter(|field| carries(&field.name));
-            (*matcher, Vec::from_iter(fields))
+            (*matcher, fields.collect())
         });
         Self::from_fields(directory, with_fields)
     }
@@ -75,7 +76,7 @@ impl<'a> Search<'a> {
     }
 
     pub(crate) fn series_refs(&self, rows: &[Arc<TermRow>]) -> Result<MatchedOrdinals, Damaged> {
-        let rows = Vec::from_iter(row::numbered(self.rows.iter().copied(), rows)?);
+        let rows: Vec<_> = row::numbered(self.rows.iter().copied(), rows)?.collect();
         let mut matching = RoaringBitmap::new();
         matching.insert_range(0..self.series);
         for test in &self.tests {
@@ -103,7 +104,8 @@ struct TermLookup {
 }
 
 impl<'a> Test<'a> {
-    /// Returns `None` if no series can match.
+    /// Plans the term lookups for a matcher in the given fields. Returns `None` if no series can
+    /// match.
     fn new(directory: &Directory, matcher: &'a Matcher, fields: &[&Field]) -> Option<Self> {
         let mut test = Test { matcher, fields: Vec::new(), estimate: 0 };
         let candidates = matcher.candidates();
@@ -112,10 +114,10 @@ impl<'a> Test<'a> {
             let mut lookups = Vec::new();
             let mut values = 0;
             // A pattern may list hundreds of values, and a part may have far fewer.
-            let all = [ValuePrefix { start: Vec::new(), is_exact: false }];
+            let any_value = [ValuePrefix { start: Vec::new(), is_exact: false }];
             let has_few_values = (field.values as usize) < candidates.prefixes.len();
-            for prefix in if has_few_values { &all[..] } else { &candidates.prefixes } {
-                let terms = TermRange::of(&field.name, prefix);
+            for prefix in if has_few_values { &any_value[..] } else { &candidates.prefixes } {
+                let terms = TermRange::for_prefix(&field.name, prefix);
                 let rows = directory.rows_in(&terms);
                 values += if prefix.is_exact { 1 } else { rows.len() * MAX_TERMS };
                 lookups.push(TermLookup { terms, rows });
@@ -124,8 +126,8 @@ impl<'a> Test<'a> {
             test.estimate += if candidates.others_pass { series } else { share.min(series) };
             test.fields.push(lookups);
         }
-        let lookups = test.fields.iter().flatten().any(|lookup| !lookup.rows.is_empty());
-        (candidates.others_pass || lookups).then_some(test)
+        let has_rows = test.fields.iter().flatten().any(|lookup| !lookup.rows.is_empty());
+        (candidates.others_pass || has_rows).then_some(test)
     }
 
     fn passing(
@@ -161,8 +163,9 @@ pub(crate) struct MatchedOrdinals {
 }
 
 impl MatchedOrdinals {
-    /// Any series of a part.
-    pub(crate) fn of(directory: &Directory, ordinals: RoaringBitmap) -> Self {
+    /// Wraps any set of a part's ordinals, so that its members can be read like the result of a
+    /// search.
+    pub(crate) fn from_ordinals(directory: &Directory, ordinals: RoaringBitmap) -> Self {
         Self::new(ordinals, directory.member_rows())
     }
 
@@ -186,7 +189,7 @@ impl MatchedOrdinals {
         &self.rows
     }
 
-    /// Returns the series in one of these rows, sorted by id.
+    /// Returns the matching series in one of the member [`rows`](Self::rows), sorted by id.
     pub(crate) fn members(
         &self,
         number: u32,

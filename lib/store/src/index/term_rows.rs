@@ -17,6 +17,7 @@ use super::term::TermRange;
 use super::{members, row, term};
 use crate::family::Damaged;
 
+/// The maximum number of terms in a row.
 pub(super) const MAX_TERMS: usize = 1024;
 /// Size at which a row is complete, in bytes.
 const ROW_BYTES: usize = 16 << 10;
@@ -39,7 +40,8 @@ impl<'a> TermRowBuilder<'a> {
     /// series get the empty value. The time for that does not depend on their number, since there
     /// may be as many fields as series.
     pub(super) fn push_field(&mut self, field: &str, values: &[(&str, &[u32])]) {
-        let mut having = Vec::from_iter(values.iter().flat_map(|(_, ordinals)| *ordinals).copied());
+        let mut having: Vec<_> =
+            values.iter().flat_map(|(_, ordinals)| *ordinals).copied().collect();
         having.sort_unstable();
         let mut lacking = RoaringBitmap::new();
         let mut next = 0;
@@ -110,7 +112,7 @@ impl OpenRow {
 
     fn push(&mut self, key: &[u8], ordinals: Ordinals) {
         let number = match ordinals {
-            Ordinals::One(one) => u64::from(one) << 1,
+            Ordinals::One(ordinal) => u64::from(ordinal) << 1,
             Ordinals::Many(mut bitmap) => {
                 let position = self.bitmaps.len() as u64;
                 bitmap.optimize();
@@ -123,12 +125,13 @@ impl OpenRow {
     }
 }
 
-/// A row that has been checked.
+/// A decoded term row whose checksum has been verified.
 pub(crate) struct TermRow {
     pub(super) map: Map<Vec<u8>>,
     bitmaps: Vec<u8>,
 }
 
+/// The ordinals of the series that have a term.
 pub(super) enum Ordinals {
     One(u32),
     Many(RoaringBitmap),
@@ -161,11 +164,11 @@ impl TermRow {
     }
 
     pub(super) fn ordinals(&self, number: u64) -> Result<Ordinals, DecodeError> {
-        let of = (number >> 1) as usize;
+        let payload = (number >> 1) as usize;
         if number & 1 == 0 {
-            return Ok(Ordinals::One(of as u32));
+            return Ok(Ordinals::One(payload as u32));
         }
-        let bytes = self.bitmaps.get(of..).ok_or(DecodeError::Truncated)?;
+        let bytes = self.bitmaps.get(payload..).ok_or(DecodeError::Truncated)?;
         let bitmap = RoaringBitmap::deserialize_from(bytes);
         bitmap.map(Ordinals::Many).map_err(|_| DecodeError::Bad("index: bitmap"))
     }
@@ -173,15 +176,18 @@ impl TermRow {
 
 impl Ordinals {
     fn from_sorted(ordinals: &[u32]) -> Self {
-        if let [one] = ordinals {
-            return Ordinals::One(*one);
+        if let [ordinal] = ordinals {
+            return Ordinals::One(*ordinal);
         }
         let bitmap = RoaringBitmap::from_sorted_iter(ordinals.iter().copied());
         Ordinals::Many(bitmap.expect("ordinals ascend"))
     }
 
     fn from_bitmap(bitmap: RoaringBitmap) -> Self {
-        bitmap.min().filter(|_| bitmap.len() == 1).map_or(Ordinals::Many(bitmap), Ordinals::One)
+        match bitmap.min() {
+            Some(ordinal) if bitmap.len() == 1 => Ordinals::One(ordinal),
+            _ => Ordinals::Many(bitmap),
+        }
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -191,7 +197,7 @@ impl Ordinals {
         }
     }
 
-    /// Those of these ordinals that `others` has too.
+    /// Returns the intersection of these ordinals with `others`.
     pub(super) fn among(self, others: &RoaringBitmap) -> RoaringBitmap {
         match self {
             Ordinals::One(ordinal) => {
@@ -201,12 +207,12 @@ impl Ordinals {
         }
     }
 
-    pub(super) fn add_to(self, all: &mut RoaringBitmap) {
+    pub(super) fn add_to(self, union: &mut RoaringBitmap) {
         match self {
             Ordinals::One(ordinal) => {
-                all.insert(ordinal);
+                union.insert(ordinal);
             }
-            Ordinals::Many(bitmap) => *all |= bitmap,
+            Ordinals::Many(bitmap) => *union |= bitmap,
         }
     }
 }

@@ -19,13 +19,14 @@ pub(crate) struct TermScan {
 }
 
 impl TermScan {
-    /// All values of a field, including the empty one.
+    /// Scans all values of a field, including the empty one.
     pub(crate) fn for_field(directory: &Directory, field: &str) -> Self {
         let from = term::key(field, b"");
         Self::new(directory, TermRange { to: after_prefix(&from), from })
     }
 
-    /// The values of a field that are not empty, and that sort before `bound` if there is one.
+    /// Scans the values of a field that are not empty, and that sort before `bound` if there is
+    /// one.
     pub(crate) fn for_values(directory: &Directory, field: &str, bound: Option<&str>) -> Self {
         let mut terms = TermRange::for_values(field);
         if let Some(bound) = bound {
@@ -34,10 +35,10 @@ impl TermScan {
         Self::new(directory, terms)
     }
 
-    /// The empty value of a field, which the series without that field have.
+    /// Scans the empty value of a field, which the series without that field have.
     pub(crate) fn for_absence(directory: &Directory, field: &str) -> Self {
         let empty = ValuePrefix { start: Vec::new(), is_exact: true };
-        Self::new(directory, TermRange::of(field, &empty))
+        Self::new(directory, TermRange::for_prefix(field, &empty))
     }
 
     fn new(directory: &Directory, terms: TermRange) -> Self {
@@ -49,7 +50,7 @@ impl TermScan {
         self.rows.clone()
     }
 
-    /// Returns the wanted values that some series of `among` have, each with those series.
+    /// Returns each wanted value that any series in `among` has, together with those series.
     pub(crate) fn postings(
         &self,
         rows: &[Arc<TermRow>],

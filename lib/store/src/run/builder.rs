@@ -9,8 +9,8 @@ use super::content::Stream;
 use super::description::Run;
 use super::slice::Slice;
 
-/// The size that a chunk does not exceed, in bytes, unless it has only one entry. A read of a
-/// single series copies and checks this much.
+/// The maximum size of a chunk in bytes, unless it has only one entry. A read of a single series
+/// copies and checks this much.
 const CHUNK_BYTES: usize = 8 << 10;
 
 #[derive(Debug)]
@@ -25,29 +25,42 @@ impl RunBuilder {
         RunBuilder { run, open: BTreeMap::new() }
     }
 
-    /// Adds an entry with a greater id than all others in its slice. Full chunks go to `batch`.
-    pub(crate) fn push(&mut self, batch: &mut Batch, slice: (Stream, i64), id: u128, entry: &[u8]) {
-        let chunk = self.open.entry(slice).or_default();
+    /// Adds an entry to the slice of `stream` that starts at `start_ms`. Its id must be greater
+    /// than all others in that slice. Full chunks go to `batch`.
+    pub(crate) fn push(
+        &mut self,
+        batch: &mut Batch,
+        stream: Stream,
+        start_ms: i64,
+        id: u128,
+        entry: &[u8],
+    ) {
+        let chunk = self.open.entry((stream, start_ms)).or_default();
         if chunk.bytes() + entry.len() > CHUNK_BYTES {
-            put_chunk(&mut self.run, slice, chunk, batch);
+            put_chunk(&mut self.run, stream, start_ms, chunk, batch);
         }
         chunk.push(id, entry);
         self.run.first_id = self.run.first_id.min(id);
         self.run.last_id = self.run.last_id.max(id);
         self.run.largest_entry = self.run.largest_entry.max(entry.len() as u64);
-        self.run.entries += u64::from(slice.0 == Stream::Values);
+        self.run.entries += u64::from(stream == Stream::Values);
     }
 
     /// Writes the last chunk of each slice that has been begun.
     pub(crate) fn end_slices(&mut self, batch: &mut Batch) {
-        for (slice, mut chunk) in std::mem::take(&mut self.open) {
-            put_chunk(&mut self.run, slice, &mut chunk, batch);
+        for ((stream, start_ms), mut chunk) in std::mem::take(&mut self.open) {
+            put_chunk(&mut self.run, stream, start_ms, &mut chunk, batch);
         }
     }
 }
 
-fn put_chunk(run: &mut Run, slice: (Stream, i64), chunk: &mut ChunkBuilder, batch: &mut Batch) {
-    let (stream, start_ms) = slice;
+fn put_chunk(
+    run: &mut Run,
+    stream: Stream,
+    start_ms: i64,
+    chunk: &mut ChunkBuilder,
+    batch: &mut Batch,
+) {
     let Some(last_id) = chunk.last_id() else { return };
     let key = Slice { run, stream, start_ms }.prefix().u128(last_id).done();
     let value = chunk.seal();

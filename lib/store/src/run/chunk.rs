@@ -32,7 +32,7 @@ impl<'a> Chunk<'a> {
         family::open(CHUNK_V1, value, Chunk::read)
     }
 
-    /// Reads a chunk without an envelope, from all that is left.
+    /// Reads a chunk without an envelope, from all remaining bytes of `r`.
     pub(crate) fn read(r: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let len = usize::try_from(r.varint()?).map_err(|_| DecodeError::Truncated)?;
         let ids = r.raw(len.saturating_mul(size_of::<u128>()))?.as_chunks().0;
@@ -48,15 +48,15 @@ impl<'a> Chunk<'a> {
         u128::from_be_bytes(self.ids[at])
     }
 
-    /// The position of the first entry whose id is not below this one.
+    /// The position of the first entry whose id is at least `id`.
     pub(crate) fn first_from(self, id: u128) -> usize {
         self.ids.partition_point(|other| u128::from_be_bytes(*other) < id)
     }
 
     pub(crate) fn entry(self, at: usize) -> Result<&'a [u8], DecodeError> {
-        let end_of = |at: usize| self.ends.get(at).map(|end| u32::from_le_bytes(*end) as usize);
-        let begin = at.checked_sub(1).map_or(Some(0), end_of);
-        let entry = begin.zip(end_of(at)).and_then(|(begin, end)| self.entries.get(begin..end));
+        let entry_end = |at: usize| self.ends.get(at).map(|end| u32::from_le_bytes(*end) as usize);
+        let begin = at.checked_sub(1).map_or(Some(0), entry_end);
+        let entry = begin.zip(entry_end(at)).and_then(|(begin, end)| self.entries.get(begin..end));
         entry.ok_or(DecodeError::Bad("chunk: the bounds of an entry"))
     }
 }
@@ -86,8 +86,12 @@ impl ChunkBuilder {
     /// Writes the chunk without an envelope, and leaves the builder empty.
     pub(crate) fn write(&mut self, w: &mut Writer) {
         w.varint_u64(self.ids.len() as u64);
-        self.ids.drain(..).for_each(|id| w.fixed(id.to_be_bytes()));
-        self.ends.drain(..).for_each(|end| w.fixed(end.to_le_bytes()));
+        for id in self.ids.drain(..) {
+            w.fixed(id.to_be_bytes());
+        }
+        for end in self.ends.drain(..) {
+            w.fixed(end.to_le_bytes());
+        }
         w.raw(&self.entries);
         self.entries.clear();
     }
@@ -137,7 +141,9 @@ mod tests {
         fn any_bytes_are_rejected_or_decoded(len in 0..4u8, bytes: Vec<u8>) {
             let bytes = [&[len], &bytes[..]].concat();
             if let Ok(chunk) = Chunk::read(&mut Reader::new(&bytes)) {
-                (0..chunk.len()).for_each(|at| _ = (chunk.id(at), chunk.entry(at)));
+                for at in 0..chunk.len() {
+                    _ = (chunk.id(at), chunk.entry(at));
+                }
             }
         }
     }

@@ -5,6 +5,7 @@ use tributary_model::{GroupId, LayoutId};
 
 use crate::family::{DAY, EIGHT_HOURS, HOUR, RetentionCutoffs, Tier, TimePartition};
 
+/// The kind of data in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Content {
     /// The deltas of one layout. Without a tier, they have expired, and only the sum of the month
@@ -16,13 +17,14 @@ pub(crate) enum Content {
     },
     Samples,
     Exemplars,
-    /// The labels of all that has data on a day, and their inverted index.
+    /// The labels of all groups or series that have data on a day, and their inverted index.
     Index(SeriesKind),
-    /// The index for all days of a month, which serves long ranges. That of the aggregates is a
-    /// copy, and that of the operation sums replaces its days.
+    /// The index for all days of a month, which serves long ranges. For aggregates it is a copy of
+    /// the daily indexes, and for operation sums it replaces them.
     MonthIndex(SeriesKind),
     /// The sum of each aggregate over a day at full resolution, which also serves long ranges. It
-    /// is a copy of what the day's runs have, and holds until a later checkpoint adds to that day.
+    /// is a copy of what the day's runs have, and is valid until a later checkpoint adds to that
+    /// day.
     DaySums(LayoutId),
     /// The daily sums of label sets without their churning labels, for one day or a whole month.
     OperationSums {
@@ -42,7 +44,8 @@ pub(crate) enum SeriesKind {
     Operations = 4,
 }
 
-/// The values of a run, or their sums by an interval. The finest is first.
+/// One resolution of a run's data: the values themselves, or their sums by an interval. The
+/// variants are ordered from the finest to the coarsest.
 ///
 /// Sums include deleted windows. So in a period with deletes, a group that has any is read from
 /// them only for the opening sum of its counters.
@@ -64,14 +67,14 @@ const EXEMPLARS: u8 = 3;
 const INDEX: u8 = 4;
 const MONTH_INDEX: u8 = 5;
 const DAY_SUMS: u8 = 6;
-/// These two tags and [`SeriesKind::Operations`] need format level 2.
+// These two tags and `SeriesKind::Operations` need format level 2.
 const OPERATION_SUMS: u8 = 7;
 const OPERATION_MONTH_INDEX: u8 = 8;
-/// Takes the place of a tier's tag.
+/// The tag that is written in place of a tier for deltas that have expired.
 const EXPIRED: u8 = u8::MAX;
 
 impl Content {
-    /// The periods of its runs.
+    /// The time partition that determines the period of a run with this content.
     pub(crate) fn period(self) -> TimePartition {
         match self {
             Content::Deltas { tier: Some(Tier::Raw), .. }
@@ -87,9 +90,10 @@ impl Content {
         }
     }
 
-    /// The slices of a stream. They are short where queries read many series for a short time, as
-    /// they do with aggregates and exemplars. Otherwise they are long, since each entry has a fixed
-    /// cost. A slice is made of whole slices of finer streams and tiers.
+    /// The time partition that divides a stream into slices. Slices are short where queries read
+    /// many series for a short time, as they do with aggregates and exemplars. Otherwise they are
+    /// long, since each entry has a fixed cost. A slice is made of whole slices of finer streams
+    /// and tiers.
     pub(crate) fn slices(self, stream: Stream) -> TimePartition {
         use SeriesKind::{Aggregates, Groups};
         let Content::Deltas { kind, tier: Some(tier), .. } = self else {
@@ -121,18 +125,19 @@ impl Content {
         matches!(self, Content::Index(_) | Content::MonthIndex(_))
     }
 
-    /// Whether it has stored samples or their index.
-    pub(crate) fn is_of_series(self) -> bool {
+    /// Whether this content is stored samples or their index.
+    pub(crate) fn is_for_stored_series(self) -> bool {
         matches!(self, Content::Samples | Content::Index(SeriesKind::Series))
     }
 
-    /// Whether its runs stand beside those that they were made of.
+    /// Whether runs with this content are redundant copies, which are kept beside the runs that
+    /// they were made from.
     pub(crate) fn is_copy(self) -> bool {
         matches!(self, Content::MonthIndex(SeriesKind::Aggregates) | Content::DaySums(_))
     }
 
-    /// Whether it has operation sums or their index.
-    pub(crate) fn is_of_operations(self) -> bool {
+    /// Whether this content is operation sums or their index.
+    pub(crate) fn is_for_operation_sums(self) -> bool {
         matches!(
             self,
             Content::OperationSums { .. }
@@ -141,7 +146,7 @@ impl Content {
         )
     }
 
-    /// The layout of its deltas, if it has any.
+    /// The layout of the deltas in this content. `None` if it has no deltas.
     pub(crate) fn layout(self) -> Option<LayoutId> {
         match self {
             Content::Deltas { layout, .. }
@@ -151,7 +156,8 @@ impl Content {
         }
     }
 
-    /// The content of the sums by day that are made of this one, if there are any.
+    /// The content of the daily sums that are made from this content. Only aggregates at full
+    /// resolution have them.
     pub(crate) fn day_sums(self) -> Option<Content> {
         let Content::Deltas { kind: SeriesKind::Aggregates, layout, tier: Some(Tier::Raw) } = self
         else {
@@ -217,7 +223,8 @@ impl SeriesKind {
     pub(crate) const RECEIVED: [SeriesKind; 3] =
         [SeriesKind::Groups, SeriesKind::Series, SeriesKind::Aggregates];
 
-    /// The id of an operation sum is that of its labels, with this bit set. No family has it.
+    /// The bit that is set in the id of an operation sum, which otherwise is the id of its labels.
+    /// No family's ids have this bit.
     pub(crate) const OPERATION_BIT: u128 = 1 << 127;
 
     pub(crate) fn for_group(id: GroupId) -> Self {
@@ -242,8 +249,8 @@ impl SeriesKind {
 
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let tag = r.u8()?;
-        let mut all = SeriesKind::RECEIVED.into_iter().chain([SeriesKind::Operations]);
-        all.find(|kind| *kind as u8 == tag).ok_or(DecodeError::Bad("run: kind"))
+        let mut kinds = SeriesKind::RECEIVED.into_iter().chain([SeriesKind::Operations]);
+        kinds.find(|kind| *kind as u8 == tag).ok_or(DecodeError::Bad("run: kind"))
     }
 }
 

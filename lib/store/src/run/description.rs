@@ -8,24 +8,29 @@ use crate::delete::TimeRange;
 use crate::family::blocks::Encoding;
 use crate::family::{self, Day, KeyWriter, RetentionCutoffs, Tier};
 
+/// The description of a run: an immutable, sorted set of rows with one content of one tenant in one
+/// period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) number: u64,
     pub(crate) content: Content,
-    /// The start of its period.
+    /// The start of the run's period.
     pub(crate) start_ms: i64,
-    /// The last checkpoint from which it has data. If two runs have a sample for the same time,
-    /// that of the earlier one counts.
+    /// The last checkpoint from which the run has data. If two runs have a sample for the same
+    /// time, that of the earlier one counts.
     pub(crate) last_checkpoint: u64,
-    /// The deletes of this checkpoint and of earlier ones have been applied to it.
+    /// The last checkpoint whose deletes have been applied to the run. Those of all earlier
+    /// checkpoints have been applied too.
     pub(crate) version: u64,
-    /// How often its data was merged, or [`FINAL_LEVEL`].
+    /// The number of times that the run's data has been merged, or [`FINAL_LEVEL`].
     pub(crate) level: u8,
-    /// No window or sample lies outside these times.
+    /// A lower bound of the times of all windows and samples in the run.
     pub(crate) first_ms: i64,
+    /// An upper bound of the times of all windows and samples in the run.
     pub(crate) last_ms: i64,
-    /// No entry lies outside these ids.
+    /// A lower bound of the ids of all entries.
     pub(crate) first_id: u128,
+    /// An upper bound of the ids of all entries.
     pub(crate) last_id: u128,
     /// The number of entries in the stream of values. For an index, the number of series.
     pub(crate) entries: u64,
@@ -38,7 +43,7 @@ pub(crate) struct Run {
     pub(crate) has_otlp_counters: bool,
 }
 
-/// Where the rows of a run are.
+/// The location of a run's rows: the number with which their keys begin, and their column family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RunRows {
     pub(crate) number: u64,
@@ -48,15 +53,17 @@ pub(crate) struct RunRows {
 /// The level of a run that was written after its period had ended.
 pub(crate) const FINAL_LEVEL: u8 = u8::MAX;
 
-/// The mean number of windows in an hour from which label sets get sums by days, by hours, and by
-/// five minutes. A sum takes as much space as about six windows with one span.
+/// The mean number of windows in an hour from which label sets get sums by days. A sum takes as
+/// much space as about six windows with one span.
 const WINDOWS_FOR_DAYS: u64 = 16;
+/// The mean number of windows in an hour from which label sets get sums by hours.
 const WINDOWS_FOR_HOURS: u64 = 48;
+/// The mean number of windows in an hour from which label sets get sums by five minutes.
 const WINDOWS_FOR_FIVE_MINUTES: u64 = 192;
 const HOUR_MS: u64 = 3_600_000;
 
 impl Run {
-    /// A run without data.
+    /// Describes a new run that has no data yet.
     pub(crate) fn new(number: u64, content: Content, start_ms: i64, checkpoint: u64) -> Self {
         Run {
             number,
@@ -76,7 +83,8 @@ impl Run {
         }
     }
 
-    /// A run is in the archive if it will stay for days.
+    /// The location of the run's rows. They are in the archive column family if the run will stay
+    /// for days.
     pub(crate) fn rows(&self) -> RunRows {
         let is_archived = self.level == FINAL_LEVEL || self.content.is_downsampled();
         RunRows { number: self.number, is_archived }
@@ -90,12 +98,12 @@ impl Run {
         TimeRange { from_ms: self.start_ms, to_ms: self.content.period().end(self.start_ms) }
     }
 
-    /// The day on which its period begins.
+    /// The day on which the run's period begins.
     pub(crate) fn day(&self) -> Day {
-        Day::of(self.start_ms.saturating_add(1))
+        Day::containing(self.start_ms.saturating_add(1))
     }
 
-    /// The part of its period in which it has data.
+    /// The part of the run's period in which it has data.
     pub(crate) fn extent(&self) -> TimeRange {
         TimeRange { from_ms: self.first_ms.saturating_sub(1), to_ms: self.last_ms }
     }
@@ -105,13 +113,14 @@ impl Run {
         self.last_ms = self.last_ms.max(last_ms);
     }
 
-    /// Whether any of these ids, which ascend, lies between the run's first and last.
-    pub(crate) fn may_have<T>(&self, ids: &[T], id_of: impl Fn(&T) -> u128) -> bool {
-        let first = ids.get(ids.partition_point(|id| id_of(id) < self.first_id));
-        first.is_some_and(|id| id_of(id) <= self.last_id)
+    /// Whether any of `ids`, which must ascend, lies between the run's first and last id.
+    pub(crate) fn may_have<T>(&self, ids: &[T], to_id: impl Fn(&T) -> u128) -> bool {
+        let first = ids.get(ids.partition_point(|id| to_id(id) < self.first_id));
+        first.is_some_and(|id| to_id(id) <= self.last_id)
     }
 
-    /// Whether these sums of a day still equal the runs that the day has now.
+    /// Whether this run of daily sums is still valid: it has not expired, and none of the day's
+    /// `runs` has newer data.
     pub(crate) fn is_sum_of(&self, runs: &[Run], cutoffs: RetentionCutoffs) -> bool {
         self.start_ms >= self.content.cutoff_ms(cutoffs)
             && runs.iter().all(|run| run.last_checkpoint <= self.last_checkpoint)
@@ -125,18 +134,18 @@ impl Run {
         self.stream_bytes.iter().sum()
     }
 
-    /// The streams that it has, the finest first.
+    /// The streams that the run has, the finest first.
     pub(crate) fn streams(&self) -> impl DoubleEndedIterator<Item = Stream> + Clone {
         Stream::ALL.into_iter().filter(|stream| self.stream_bytes[*stream as usize] > 0)
     }
 
-    /// Whether a run that is being written gets a stream. The finer ones are written first, and
-    /// `windows` is the number of those in its values.
+    /// Whether this run, which is being written, should get a stream. The finer streams are written
+    /// first, and `windows` is the number of windows in the stream of values.
     pub(crate) fn needs(&self, stream: Stream, windows: u64) -> bool {
         let Content::Deltas { kind, tier, .. } = self.content else {
-            let is_of_days =
+            let has_only_days =
                 matches!(self.content, Content::DaySums(_) | Content::OperationSums { .. });
-            return stream == if is_of_days { Stream::Days } else { Stream::Values };
+            return stream == if has_only_days { Stream::Days } else { Stream::Values };
         };
         let is_dense = |windows_per_hour: u64| {
             let hours = self.period().to_ms.abs_diff(self.start_ms) / HOUR_MS;
@@ -160,7 +169,7 @@ impl Run {
         }
     }
 
-    /// Encodes all but the number.
+    /// Encodes the description, except for the run's number, which is in the key.
     pub(crate) fn encode(&self, w: &mut Writer) {
         self.content.encode(w);
         w.signed(self.start_ms);
@@ -173,7 +182,9 @@ impl Run {
         w.fixed(self.last_id.to_le_bytes());
         w.varint_u64(self.entries);
         w.varint_u64(self.largest_entry);
-        self.stream_bytes.iter().for_each(|bytes| w.varint_u64(*bytes));
+        for bytes in &self.stream_bytes {
+            w.varint_u64(*bytes);
+        }
         w.u8(self.has_otlp_counters.into());
     }
 
@@ -207,7 +218,7 @@ impl RunRows {
     }
 
     pub(crate) fn all(self) -> KeyRange {
-        family::all_of(self.prefix().done())
+        family::prefix_range(self.prefix().done())
     }
 
     /// The key of a row in a run of the index.

@@ -12,16 +12,18 @@ use super::packed::PackedRuns;
 use crate::delete::TimeRange;
 use crate::family::DAY_MS;
 
-/// A period is packed if the list has one that begins so much later.
+/// The age after which a period's runs are packed, measured from the start of the list's latest
+/// period.
 const PACKED_AFTER_MS: i64 = 3 * DAY_MS;
 
+/// The descriptions of all runs of one tenant and content, sorted by period and then by age.
 #[derive(Debug)]
 pub(crate) struct RunList {
-    /// All runs of some first periods. They are final.
+    /// The runs of the oldest periods, in packed form. All of them are final.
     old: Option<Arc<PackedRuns>>,
-    /// It is never empty.
+    /// The runs that are not packed. There is always at least one.
     recent: Vec<Run>,
-    /// The old and the recent runs, if somebody has needed them.
+    /// A cached copy of the old and the recent runs together, made when a reader first needs it.
     unpacked: OnceLock<Vec<Run>>,
 }
 
@@ -38,12 +40,14 @@ impl RunList {
         self.old.as_ref().map_or(&self.recent[0], |old| &old.first)
     }
 
-    /// The runs that are not packed. Only lists of stored series have others, which are final.
+    /// The runs that are not packed. Only lists of stored series also have packed runs, which are
+    /// final.
     pub(crate) fn recent(&self) -> &[Run] {
         &self.recent
     }
 
-    /// All runs. Their memory stays in use for a while.
+    /// Returns all runs as a slice. If some are packed, this unpacks them, and the copy stays in
+    /// memory until the writer drops it.
     pub(crate) fn all(&self) -> &[Run] {
         match self.old {
             Some(_) => self.unpacked.get_or_init(|| self.iter().collect()),
@@ -51,7 +55,7 @@ impl RunList {
         }
     }
 
-    /// All runs, for a reader that needs them once.
+    /// Iterates over all runs without keeping an unpacked copy, for a reader that needs them once.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Run> {
         self.old.iter().flat_map(|old| old.iter()).chain(self.recent.iter().cloned())
     }
@@ -68,28 +72,41 @@ impl RunList {
         self.old.as_ref().map_or(0, |old| old.stored_bytes)
     }
 
-    /// It leaves out the unpacked copy, and so does not change.
+    /// The memory of the list in bytes. The unpacked copy is not counted, so that reads do not
+    /// change the result.
     pub(crate) fn memory_bytes(&self) -> usize {
         size_of_val(self.recent()) + self.old.as_ref().map_or(0, |old| old.memory_bytes())
     }
 
-    /// The highest number of a run that lies before some rows, in their column family.
+    /// The highest run number below that of `rows`, among this list's runs in the same column
+    /// family.
     pub(crate) fn last_before(&self, rows: RunRows) -> Option<u64> {
-        let is_before = |of: &RunRows| of.family() == rows.family() && of.number < rows.number;
-        let old = self.old.as_ref().filter(|old| rows.is_archived && old.numbers.0 < rows.number);
-        let of_old = old.and_then(|old| match old.numbers {
-            (_, highest) if highest < rows.number => Some(highest),
-            _ => old.iter().map(|run| run.number).filter(|number| *number < rows.number).max(),
-        });
-        let recent = self.recent.iter().map(Run::rows).filter(is_before);
-        recent.map(|of| of.number).chain(of_old).max()
+        let last_packed = match &self.old {
+            Some(old) if rows.is_archived && old.lowest_number < rows.number => {
+                if old.highest_number < rows.number {
+                    Some(old.highest_number)
+                } else {
+                    old.iter().map(|run| run.number).filter(|number| *number < rows.number).max()
+                }
+            }
+            _ => None,
+        };
+        self.recent
+            .iter()
+            .map(Run::rows)
+            .filter(|other| other.family() == rows.family() && other.number < rows.number)
+            .map(|other| other.number)
+            .chain(last_packed)
+            .max()
     }
 
-    /// The numbers of its runs, without those that it shares with another list in packed form.
+    /// The numbers of this list's runs. The packed ones are skipped if `other` shares them.
     pub(crate) fn numbers_beside(&self, other: Option<&RunList>) -> impl Iterator<Item = u64> {
-        let of_other = other.and_then(|other| other.old.as_ref());
-        let old =
-            self.old.iter().filter(move |old| of_other.is_none_or(|of| !Arc::ptr_eq(of, old)));
+        let other_old = other.and_then(|other| other.old.as_ref());
+        let old = self
+            .old
+            .iter()
+            .filter(move |old| other_old.is_none_or(|other_old| !Arc::ptr_eq(other_old, old)));
         let old = old.flat_map(|old| old.iter().map(|run| run.number));
         old.chain(self.recent.iter().map(|run| run.number))
     }
@@ -100,7 +117,8 @@ impl RunList {
         runs.insert(runs.partition_point(|other| order(other) < order(&run)), run);
     }
 
-    /// Returns the size of the run, and whether the list is now empty and has to be dropped.
+    /// Removes a run. Returns its size in bytes, and whether the list is now empty and has to be
+    /// dropped.
     pub(crate) fn remove(&mut self, run: &Run) -> (u64, bool) {
         let start_ms = if self.recent.len() == 1 { i64::MIN } else { run.start_ms };
         let runs = self.runs_for_change(start_ms);
@@ -108,7 +126,8 @@ impl RunList {
         (removed.map(|run| run.bytes()).sum(), runs.is_empty())
     }
 
-    /// The runs among which those of a period are.
+    /// Returns the runs for a change in the period that starts at `start_ms`. If that period is
+    /// packed, the list is unpacked first.
     fn runs_for_change(&mut self, start_ms: i64) -> &mut Vec<Run> {
         if self.old.as_ref().is_some_and(|old| start_ms <= old.last.start_ms) {
             self.recent = self.iter().collect();
@@ -118,14 +137,15 @@ impl RunList {
         &mut self.recent
     }
 
-    /// A list with the same runs in less memory, if there is one.
+    /// Returns a list with the same runs in less memory, or `None` if there is nothing to pack and
+    /// no unpacked copy to drop.
     pub(crate) fn packed(&self) -> Option<Self> {
-        if !self.content().is_of_series() {
+        if !self.content().is_for_stored_series() {
             return None;
         }
         let before_ms = self.recent[self.recent.len() - 1].start_ms.saturating_sub(PACKED_AFTER_MS);
         let is_old = |run: &Run| run.start_ms < before_ms && run.level == FINAL_LEVEL;
-        let periods = self.recent.chunk_by(|one, next| one.start_ms == next.start_ms);
+        let periods = self.recent.chunk_by(|run, next| run.start_ms == next.start_ms);
         let count = periods.take_while(|runs| runs.iter().all(is_old)).map(<[Run]>::len).sum();
         let (old, recent) = self.recent.split_at(count);
         if old.is_empty() {
@@ -143,7 +163,7 @@ impl Clone for RunList {
     }
 }
 
-/// Those runs of a list whose periods overlap a range.
+/// Returns the part of a sorted list of runs whose periods overlap a range.
 pub(crate) fn overlapping(runs: &[Run], range: TimeRange) -> &[Run] {
     if runs.is_empty() || range.is_empty() {
         return &[];
@@ -173,7 +193,9 @@ mod tests {
     #[test]
     fn a_year_of_a_few_series_takes_a_tenth_of_its_memory_unless_it_was_read() {
         let mut list = RunList::new(final_run(0, 0));
-        (1..1200).for_each(|period| list.insert(final_run(4000 * period as u64, period)));
+        for period in 1..1200 {
+            list.insert(final_run(4000 * period as u64, period));
+        }
         let packed = list.packed().unwrap();
         assert!(packed.memory_bytes() < list.memory_bytes() / 10, "{}", packed.memory_bytes());
 
@@ -200,14 +222,14 @@ mod tests {
                     prop_assert_eq!(list.remove(&run), plain.remove(&run));
                 }
                 list = list.packed().unwrap_or(list);
-                let [from_ms, to_ms] = [period, other].map(|of| final_run(0, of).start_ms + of % 3 - 1);
+                let [from_ms, to_ms] = [period, other].map(|period| final_run(0, period).start_ms + period % 3 - 1);
                 let range = TimeRange { from_ms, to_ms };
                 prop_assert_eq!(list.overlapping(range), plain.overlapping(range));
                 prop_assert_eq!(list.all(), plain.all());
                 prop_assert_eq!(list.first(), plain.first());
                 let rows = RunRows { number: other as u64, is_archived: action % 2 == 1 };
                 prop_assert_eq!(list.last_before(rows), plain.last_before(rows));
-                let unfinished = |of: &RunList| of.recent.iter().filter(|run| run.level == 0).count();
+                let unfinished = |list: &RunList| list.recent.iter().filter(|run| run.level == 0).count();
                 prop_assert_eq!(unfinished(&list), unfinished(&plain));
             }
         }

@@ -11,40 +11,44 @@ use super::description::Run;
 const FIELDS: usize = 18;
 type Row = [u64; FIELDS];
 
-/// All periods begin at a full hour.
+/// The unit in which the start of a period is packed. All periods begin at a full hour.
 const HOUR_MS: i64 = 3_600_000;
 
-/// Runs of one content. There is at least one.
+/// The packed descriptions of one or more runs with the same content.
 #[derive(Clone, Debug)]
 pub(super) struct PackedRuns {
     rows: Vec<u8>,
     pub(super) first: Run,
     pub(super) last: Run,
-    /// The lowest and the highest of their numbers.
-    pub(super) numbers: (u64, u64),
-    /// The size of all their streams.
+    pub(super) lowest_number: u64,
+    pub(super) highest_number: u64,
+    /// The size of all streams of these runs, in bytes.
     pub(super) stored_bytes: u64,
 }
 
 impl PackedRuns {
-    /// Appends at least one run to the earlier ones, if there are any.
+    /// Packs `runs`, which must not be empty, after the `earlier` packed runs if there are any.
     pub(super) fn new(earlier: Option<&PackedRuns>, runs: &[Run]) -> Self {
         let mut packed = earlier.cloned().unwrap_or_else(|| PackedRuns {
             rows: Vec::new(),
             first: runs[0].clone(),
             last: runs[0].clone(),
-            numbers: (u64::MAX, 0),
+            lowest_number: u64::MAX,
+            highest_number: 0,
             stored_bytes: 0,
         });
         let mut w = Writer::onto(std::mem::take(&mut packed.rows));
-        let mut before = row_of(&packed.last);
+        let mut before = to_row(&packed.last);
         for run in runs {
-            let row = row_of(run);
+            let row = to_row(run);
             let changed = (0..FIELDS).filter(|field| row[*field] != before[*field]);
             w.varint_u64(changed.clone().map(|field| 1 << field).sum());
-            changed.for_each(|field| w.signed(row[field].wrapping_sub(before[field]) as i64));
+            for field in changed {
+                w.signed(row[field].wrapping_sub(before[field]) as i64);
+            }
             before = row;
-            packed.numbers = (packed.numbers.0.min(run.number), packed.numbers.1.max(run.number));
+            packed.lowest_number = packed.lowest_number.min(run.number);
+            packed.highest_number = packed.highest_number.max(run.number);
             packed.stored_bytes += run.bytes();
         }
         packed.last = runs[runs.len() - 1].clone();
@@ -56,7 +60,7 @@ impl PackedRuns {
     pub(super) fn iter(&self) -> impl Iterator<Item = Run> {
         const VALID: &str = "this process has written it";
         let mut r = Reader::new(&self.rows);
-        let mut row = row_of(&self.first);
+        let mut row = to_row(&self.first);
         std::iter::from_fn(move || {
             if r.is_empty() {
                 return None;
@@ -65,7 +69,7 @@ impl PackedRuns {
             for field in (0..FIELDS).filter(|field| changed & 1 << field != 0) {
                 row[field] = row[field].wrapping_add(r.signed().expect(VALID) as u64);
             }
-            Some(run_of(self.first.content, row))
+            Some(from_row(self.first.content, row))
         })
     }
 
@@ -74,8 +78,9 @@ impl PackedRuns {
     }
 }
 
-/// The fields that change most often come first, since their bits then fit into one byte.
-fn row_of(run: &Run) -> Row {
+/// Converts a description to a row of numbers. The fields that change most often come first, since
+/// their bits in the mask of changed fields then fit into one byte.
+fn to_row(run: &Run) -> Row {
     let [values, five_minutes, hours, days, months] = run.stream_bytes;
     [
         run.number,
@@ -101,7 +106,7 @@ fn row_of(run: &Run) -> Row {
     ]
 }
 
-fn run_of(content: Content, row: Row) -> Run {
+fn from_row(content: Content, row: Row) -> Run {
     let [number, hour, last_checkpoint, version, values, largest_entry, entries, rest @ ..] = row;
     let [first_ms, last_ms, first_high, first_low, last_high, last_low, flags, sums @ ..] = rest;
     let [five_minutes, hours, days, months] = sums;
@@ -156,7 +161,7 @@ mod tests {
         #[test]
         fn any_runs_come_back_as_they_were(first in vec(any_run(), 1..5), later in vec(any_run(), 1..5)) {
             let packed = PackedRuns::new(Some(&PackedRuns::new(None, &first)), &later);
-            prop_assert_eq!(Vec::from_iter(packed.iter()), [first, later].concat());
+            prop_assert_eq!(packed.iter().collect::<Vec<_>>(), [first, later].concat());
         }
     }
 }

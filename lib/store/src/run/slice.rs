@@ -34,7 +34,7 @@ impl<'a> Slice<'a> {
         TimeRange { from_ms: self.start_ms, to_ms }
     }
 
-    /// The common prefix of its chunks.
+    /// The common key prefix of the slice's chunks.
     pub(crate) fn prefix(self) -> KeyWriter {
         self.run.rows().prefix().u8(self.stream as u8).time(self.start_ms)
     }

@@ -92,8 +92,9 @@ fn matcher(label: &str, op: MatchOp, value: &str) -> Matcher {
 }
 
 fn names<'a>(groups: impl Iterator<Item = &'a Group>) -> String {
-    let names = groups.map(|group| format!("{:?}/{}", group.family, group.service));
-    Vec::from_iter(BTreeSet::from_iter(names)).join(" ")
+    let names: BTreeSet<_> =
+        groups.map(|group| format!("{:?}/{}", group.family, group.service)).collect();
+    names.into_iter().collect::<Vec<_>>().join(" ")
 }
 
 async fn found(view: &View, family: Family, matchers: &[&Matcher], range: (i64, i64)) -> String {
@@ -122,7 +123,10 @@ async fn the_dimensions_are_those_of_the_days_in_the_range() {
     let tenant = Tenant::default();
     for view in views_of(&members().with_aggregates()).await {
         let dimensions = view.dimensions(&tenant, ALWAYS).await.unwrap();
-        assert_eq!(Vec::from_iter(dimensions), ["service.namespace", "service.version"]);
+        assert_eq!(
+            dimensions.into_iter().collect::<Vec<_>>(),
+            ["service.namespace", "service.version"]
+        );
         assert!(view.dimensions(&tenant, (0, DAY_MS)).await.unwrap().is_empty());
     }
 }
@@ -161,14 +165,14 @@ async fn aggregates_change_no_search_and_no_statistic() {
 async fn a_search_loads_no_definitions_of_other_families() {
     let tenant = Tenant::default();
     let naming = Naming::default();
-    let of_instances =
+    let instances_metric =
         matcher(METRIC_NAME, Equal, &naming.metric(&Family::Instances, Metric::Calls));
     for mut view in views_of(&members()).await {
         view.set_budget(Arc::new(|bytes| if bytes > 0 { Err("loaded".into()) } else { Ok(()) }));
         assert_eq!(found(&view, Family::Services, &[], ALWAYS).await, "");
         assert!(view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap().is_empty());
         let instances = view
-            .find_groups(&tenant, &GroupSelector::new(&[&of_instances], &naming), (0, i64::MAX))
+            .find_groups(&tenant, &GroupSelector::new(&[&instances_metric], &naming), (0, i64::MAX))
             .await;
         assert!(instances.unwrap().is_empty());
         assert!(
@@ -211,20 +215,20 @@ async fn after_delete(content: &DeltaSet, matchers: &[Matcher]) -> (String, Stri
 
 #[tokio::test]
 async fn a_delete_hides_the_aggregates_all_of_whose_members_match() {
-    let all = "Peers/pay Services/cart Services/pay";
+    let everything = "Peers/pay Services/cart Services/pay";
     let pay = matcher("service_name", Equal, "pay");
-    let of_spans = matcher(METRIC_NAME, Equal, &Naming::default().calls);
+    let calls_metric = matcher(METRIC_NAME, Equal, &Naming::default().calls);
     for (matchers, left, services) in [
         (vec![], "", "cart pay"),
         (vec![pay.clone()], "Services/cart", "pay"),
         (vec![pay.clone(), matcher("span_name", Regex, ".*")], "Services/cart", "pay"),
-        (vec![pay.clone(), of_spans], "Peers/pay Services/cart", "pay"),
+        (vec![pay.clone(), calls_metric], "Peers/pay Services/cart", "pay"),
         (vec![matcher("region", Equal, "north")], "", "cart pay"),
         (vec![matcher("service_namespace", Equal, "eu")], "", "cart pay"),
-        (vec![matcher("service_namespace", Equal, "us")], all, ""),
+        (vec![matcher("service_namespace", Equal, "us")], everything, ""),
         // An aggregate has neither of these labels, but its members may.
-        (vec![pay.clone(), matcher("service_version", NotEqual, "1")], all, ""),
-        (vec![matcher("zone", Equal, "")], all, ""),
+        (vec![pay.clone(), matcher("service_version", NotEqual, "1")], everything, ""),
+        (vec![matcher("zone", Equal, "")], everything, ""),
         (vec![pay, matcher("peer", Equal, "")], "Services/cart Services/pay", "pay"),
     ] {
         let expected = (left.to_owned(), services.to_owned());

@@ -55,10 +55,10 @@ fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
         let group = group(number);
         let id = group.id(&tenant);
         let empty = GroupContent { group, windows: BTreeMap::new() };
-        let of_layout = tenant_content.layout(layout.id(), layout);
-        let of_group = of_layout.groups.entry(id).or_insert(empty);
+        let layout_content = tenant_content.layout(layout.id(), layout);
+        let group_content = layout_content.groups.entry(id).or_insert(empty);
         let end = WindowEnd(partition * PARTITION_MS + minute * 60_000);
-        let delta = of_group.windows.entry(end).or_default();
+        let delta = group_content.windows.entry(end).or_default();
         delta.observe(layout, duration_ns);
     }
     for &(number, partition, second, value) in samples {
@@ -71,8 +71,8 @@ fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
 fn commits() -> impl Strategy<Value = Vec<DeltaSet>> {
     let spans = vec((0..2u8, 0..3u8, -1..3i64, 0..4i64, any::<u64>()), 0..6);
     let samples = vec((0..2u8, -1..3i64, 0..3i64, any::<i8>()), 0..6);
-    let one = (spans, samples).prop_map(|(spans, samples)| content(&spans, &samples));
-    vec(one, COMMITS..COMMITS + 8)
+    let commit = (spans, samples).prop_map(|(spans, samples)| content(&spans, &samples));
+    vec(commit, COMMITS..COMMITS + 8)
 }
 
 fn batch(seq: u64, content: &DeltaSet) -> ProducerMessage {
@@ -107,9 +107,9 @@ async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
             let layouts = history.layouts.into_values();
             let mut openings = Vec::new();
             let mut windows = Vec::new();
-            for of_layout in layouts {
-                openings.push((of_layout.opening.count, of_layout.opening.sum));
-                windows.extend(of_layout.windows.deltas().map(|(end, delta)| (end.0, delta)));
+            for layout_history in layouts {
+                openings.push((layout_history.opening.count, layout_history.opening.sum));
+                windows.extend(layout_history.windows.deltas().map(|(end, delta)| (end.0, delta)));
             }
             (openings, windows)
         })
@@ -119,24 +119,27 @@ async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
 /// Reads the samples of each series after `from_ms`.
 async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
     let histories = view.samples(&Tenant::default(), series, from_ms, i64::MAX).await;
-    histories.expect("the shard can be read").into_iter().map(BTreeMap::from_iter).collect()
+    histories
+        .expect("the shard can be read")
+        .into_iter()
+        .map(|points| points.into_iter().collect())
+        .collect()
 }
 
 /// Computes the expected read results from the merged batches.
 fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
     let tenant_content = &content.tenants[&Tenant::default()];
-    let of = |id: &GroupId| {
+    let expected_for_group = |id: &GroupId| {
         let mut openings = Vec::new();
         let mut windows = Vec::new();
-        let held = tenant_content
-            .layouts
-            .values()
-            .filter_map(|of_layout| Some((&of_layout.layout, of_layout.groups.get(id)?)));
-        for (layout, of_group) in held {
+        let held = tenant_content.layouts.values().filter_map(|layout_content| {
+            Some((&layout_content.layout, layout_content.groups.get(id)?))
+        });
+        for (layout, group_content) in held {
             // The result has the buckets that the projection asks for.
             let asked = layout.classic_buckets(Layout::default().fine_bounds_ns());
             let mut opening = (0u128, 0u128);
-            for (end, delta) in &of_group.windows {
+            for (end, delta) in &group_content.windows {
                 if end.0 <= from_ms {
                     opening.0 = opening.0.wrapping_add(delta.count.into());
                     opening.1 = opening.1.wrapping_add(delta.sum);
@@ -153,7 +156,7 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
         }
         (openings, windows)
     };
-    groups.iter().map(of).collect()
+    groups.iter().map(expected_for_group).collect()
 }
 
 async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> {
@@ -176,15 +179,15 @@ async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> 
         }
         let view = view(&handle);
         prop_assert_eq!(digest(&view).await, Digest(merged.digest()), "after commit {}", number);
-        let told = answers(&view, &groups, from_ms).await;
-        prop_assert_eq!(&told, &expected(&merged, &groups, from_ms), "after commit {}", number);
+        let results = answers(&view, &groups, from_ms).await;
+        prop_assert_eq!(&results, &expected(&merged, &groups, from_ms), "after commit {}", number);
         let samples = points(&view, &ids, from_ms).await;
-        readers.push((view, Digest(merged.digest()), told, samples));
+        readers.push((view, Digest(merged.digest()), results, samples));
     }
     prop_assert!(handle.metrics().compactions.get() > 2);
-    for (view, then, told, samples) in &readers {
+    for (view, then, results, samples) in &readers {
         prop_assert_eq!(digest(view).await, *then, "a reader that began before");
-        prop_assert_eq!(&answers(view, &groups, from_ms).await, told);
+        prop_assert_eq!(&answers(view, &groups, from_ms).await, results);
         prop_assert_eq!(&points(view, &ids, from_ms).await, samples);
     }
     handle.stop().await;

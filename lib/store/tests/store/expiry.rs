@@ -35,8 +35,8 @@ impl Running {
         self.store.stop().await;
     }
 
-    async fn say(&self, said: impl Into<ShardCommand>) {
-        assert_eq!(self.store.propose(ShardId(0), said).await, Ok(Ack::Applied));
+    async fn apply(&self, command: impl Into<ShardCommand>) {
+        assert_eq!(self.store.propose(ShardId(0), command).await, Ok(Ack::Applied));
     }
 
     /// Moves all retention cutoffs to `day`, and expires the series that have no data left.
@@ -49,7 +49,7 @@ impl Running {
             exemplars_ms: until_ms,
             samples_ms: until_ms,
         };
-        self.say(SetRetention { tenant: "default".into(), cutoffs: kept }).await;
+        self.apply(SetRetention { tenant: "default".into(), cutoffs: kept }).await;
         self.store.expire_series(&Tenant::default()).await.expect("the shard answers");
     }
 
@@ -66,10 +66,10 @@ impl Running {
         let view = self.store.views().remove(0);
         let tenant = Tenant::default();
         let ids = [group(number).id(&Tenant::default())];
-        let all =
+        let histories =
             view.group_histories(&tenant, &ids, (i64::MAX - 1, i64::MAX), &everything()).await;
-        let history = all.expect("it can be read").remove(0);
-        history.layouts.values().map(|of| of.opening.count / 1024).sum()
+        let history = histories.expect("it can be read").remove(0);
+        history.layouts.values().map(|layout| layout.opening.count / 1024).sum()
     }
 }
 
@@ -103,9 +103,9 @@ fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
 async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
     let disk = MemoryDisk::new();
     let running = Running::open(&disk).await;
-    running.say(batch(1, JANUARY, &[1, 2, 3])).await;
+    running.apply(batch(1, JANUARY, &[1, 2, 3])).await;
     running.store.checkpoint().await.expect("writes");
-    running.say(batch(2, MARCH, &[1])).await;
+    running.apply(batch(2, MARCH, &[1])).await;
     // The cutoff is the start of March, so January's data has expired.
     running.cut(MARCH - 14).await;
     assert_eq!(running.store.metrics().series_expired.get(), 2);
@@ -113,7 +113,7 @@ async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
     running.store.checkpoint().await.expect("writes");
     assert_eq!(running.named().await, (1, 1));
     // An expired group gets new data.
-    running.say(batch(3, MAY, &[2])).await;
+    running.apply(batch(3, MAY, &[2])).await;
 
     assert_eq!([running.total(1).await, running.total(2).await], [2, 1]);
     running.end().await;
@@ -130,15 +130,21 @@ async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
 async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     let disk = MemoryDisk::new();
     let running = Running::open(&disk).await;
-    running.say(batch(1, JANUARY, &[1])).await;
-    running.say(batch(2, MAY, &[2])).await;
+    running.apply(batch(1, JANUARY, &[1])).await;
+    running.apply(batch(2, MAY, &[2])).await;
     running.store.checkpoint().await.expect("writes");
     let tenant = Tenant::default();
-    let all = TimeRange { from_ms: i64::MIN, to_ms: (MAY + 1) * DAY_MS };
+    let until_may = TimeRange { from_ms: i64::MIN, to_ms: (MAY + 1) * DAY_MS };
     let series = Vec::new();
     let id = DeleteId(1);
-    let deletion =
-        DeleteRequest { id, tenant, groups: None, naming: Default::default(), series, range: all };
+    let deletion = DeleteRequest {
+        id,
+        tenant,
+        groups: None,
+        naming: Default::default(),
+        series,
+        range: until_may,
+    };
     running.store.delete(deletion).await.expect("the shard answers");
     running.store.checkpoint().await.expect("writes");
     crate::support::compactions_beyond(&running.store, 0).await;
@@ -148,7 +154,7 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     assert_eq!(running.named().await, (1, 1));
     let view = running.store.views().remove(0);
     let found = view.find_series(&Tenant::default(), &[], MAY * DAY_MS, i64::MAX).await;
-    let ids = Vec::from_iter(found.expect("it can be read").into_keys());
+    let ids: Vec<_> = found.expect("it can be read").into_keys().collect();
     let samples = view.samples(&Tenant::default(), &ids, MAY * DAY_MS, i64::MAX).await;
     assert_eq!(samples.expect("it can be read"), [[]]);
     running.end().await;
@@ -157,7 +163,7 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
 #[tokio::test]
 async fn only_deletes_that_hide_data_count_towards_the_limit() {
     let running = Running::open(&MemoryDisk::new()).await;
-    running.say(batch(1, JANUARY, &[1])).await;
+    running.apply(batch(1, JANUARY, &[1])).await;
     let delete = async |id: usize, metric: &str| {
         let deletion = DeleteRequest {
             id: DeleteId(id as u128),
@@ -185,21 +191,21 @@ async fn an_expired_producer_stays_closed() {
     let disk = MemoryDisk::new();
     let running = Running::open(&disk).await;
     let producer = |boot| ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) };
-    let propose = async |said: ShardCommand| running.store.propose(ShardId(0), said).await;
+    let propose = async |command: ShardCommand| running.store.propose(ShardId(0), command).await;
     let sealed = |boot, watermark_ms| ProducerMessage::Watermark {
         producer: producer(boot),
         after: Seq(0),
         watermark_ms,
     };
-    running.say(batch(1, JANUARY, &[1])).await;
-    running.say(ProducerMessage::Close { producer: producer(1), after: Seq(1) }).await;
-    running.say(sealed(2, MARCH * DAY_MS)).await;
+    running.apply(batch(1, JANUARY, &[1])).await;
+    running.apply(ProducerMessage::Close { producer: producer(1), after: Seq(1) }).await;
+    running.apply(sealed(2, MARCH * DAY_MS)).await;
     let until_ms = MAY * DAY_MS;
-    running.say(ShardCommand::ExpireProducers { until_ms }).await;
+    running.apply(ShardCommand::ExpireProducers { until_ms }).await;
     // Producers expire only up to the lowest watermark of the live producers.
     assert_eq!(propose(ShardCommand::ExpireProducers { until_ms }).await, Ok(Ack::Duplicate));
     assert_eq!(propose(batch(1, JANUARY, &[1]).into()).await, Ok(Ack::ProducerClosed));
-    running.say(sealed(3, MARCH * DAY_MS + 1)).await;
+    running.apply(sealed(3, MARCH * DAY_MS + 1)).await;
     running.end().await;
     let running = Running::open(&disk.reopen()).await;
     let again = running.store.propose(ShardId(0), batch(1, JANUARY, &[1])).await;
@@ -212,13 +218,13 @@ async fn an_expired_producer_stays_closed() {
 async fn the_index_cache_keeps_rows_only_as_long_as_their_run_exists() {
     let running = Running::open(&MemoryDisk::new()).await;
     let cached_bytes = || running.store.metrics().index_cache_bytes.get();
-    running.say(batch(1, JANUARY, &[1, 2, 3])).await;
+    running.apply(batch(1, JANUARY, &[1, 2, 3])).await;
     running.store.checkpoint().await.expect("writes");
     assert_eq!(running.named().await, (3, 3));
     let before = cached_bytes();
     assert!(before > 0);
 
-    running.say(batch(2, MARCH, &[1])).await;
+    running.apply(batch(2, MARCH, &[1])).await;
     running.store.checkpoint().await.expect("writes");
     assert!(cached_bytes() >= before);
 

@@ -37,9 +37,9 @@ fn batch(seq: u64) -> ProducerMessage {
     let mut delta = Delta::default();
     delta.observe(&layout, seq);
     let windows = [(WindowEnd(seq as i64 * i64::from(layout.window_ms())), delta)].into();
-    let of_group = GroupContent { group: group(), windows };
-    let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
-    of_layout.groups.insert(group().id(&tenant), of_group);
+    let group_content = GroupContent { group: group(), windows };
+    let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
+    layout_content.groups.insert(group().id(&tenant), group_content);
     batch_of(SHARD, seq, time_ms, &content)
 }
 
@@ -80,11 +80,12 @@ impl Shard {
 
     async fn spans(&self) -> u128 {
         let tenant = Tenant::default();
-        let all = (i64::MIN, i64::MAX);
+        let all_time = (i64::MIN, i64::MAX);
         let ids = [group().id(&tenant)];
-        let read = self.view().group_histories(&tenant, &ids, all, &Projection::default()).await;
+        let read =
+            self.view().group_histories(&tenant, &ids, all_time, &Projection::default()).await;
         let layouts = read.expect("the shard can be read").remove(0).layouts.into_values();
-        let units = layouts.flat_map(|of_layout| of_layout.windows.counts().to_vec());
+        let units = layouts.flat_map(|layout_history| layout_history.windows.counts().to_vec());
         units.map(u128::from).sum::<u128>() / u128::from(SPAN_WEIGHT)
     }
 
@@ -292,11 +293,11 @@ async fn a_full_log_takes_entries_again_after_a_checkpoint() {
     shard.checkpoint().await.expect("the disk is well again");
     // The entry that found the log full has waited for free space.
     assert_eq!(shard.propose(seq + 1).await, Ok(Ack::Duplicate));
-    let all = u128::from(seq + 1);
-    assert_eq!((shard.seconds().await.len() as u128, shard.spans().await), (all, all));
+    let total = u128::from(seq + 1);
+    assert_eq!((shard.seconds().await.len() as u128, shard.spans().await), (total, total));
     disk.crash(1);
     let shard = Shard::open_with(&disk.reopen(), options).await;
-    assert_eq!((shard.seconds().await.len() as u128, shard.spans().await), (all, all));
+    assert_eq!((shard.seconds().await.len() as u128, shard.spans().await), (total, total));
 }
 
 #[tokio::test(start_paused = true)]
@@ -310,13 +311,13 @@ async fn a_sole_member_with_a_full_log_recovers_from_a_crash_during_its_election
 }
 
 async fn restart_with_a_full_log(was_being_elected: bool) {
-    let with_log_of = |max_bytes| Options {
+    let with_log_limit = |max_bytes| Options {
         shards: 1,
         log: streams::Options { segment_bytes: 16 << 10, max_bytes, ..Default::default() },
         ..Options::default()
     };
     let disk = MemoryDisk::new();
-    let shard = Shard::open_with(&disk, with_log_of(400 << 10)).await;
+    let shard = Shard::open_with(&disk, with_log_limit(400 << 10)).await;
     flushes_fail(&disk);
     let mut seq = 0;
     while shard.propose(seq + 1).await.is_ok() {
@@ -336,7 +337,7 @@ async fn restart_with_a_full_log(was_being_elected: bool) {
     disk.crash(1);
     disk.clear_faults();
     // With the lower limit, not even the empty entry of the election fits.
-    let shard = Shard::open_with(&disk.reopen(), with_log_of(384 << 10)).await;
+    let shard = Shard::open_with(&disk.reopen(), with_log_limit(384 << 10)).await;
     assert_eq!(shard.propose(seq + 1).await, Ok(Ack::Applied));
     assert_eq!(shard.spans().await, u128::from(seq + 1));
 }

@@ -254,7 +254,7 @@ async fn crash(disk: &MemoryDisk, turns: u64) {
     disk.crash(turns);
 }
 
-/// The test ends after this many runs that finish before the crash.
+/// The number of attempts that finish before the crash after which a test ends.
 const ENOUGH: usize = 10;
 
 #[tokio::test(start_paused = true)]
@@ -278,13 +278,13 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
         let (moved, ()) = join!(moving, crash(&disk, turns));
         let disk = disk.reopen();
         let store = open(&disk, 1).await;
-        let heard_of = heard(&store);
+        let live_boots = heard(&store);
         let possible: &[&[u8]] = match moved {
             (false, _) => &[&[3], &[]],
             (true, false) => &[&[], &[1, 2]],
             (true, true) => &[&[1, 2]],
         };
-        assert!(possible.contains(&&*heard_of), "{turns} yields, {moved:?}: {heard_of:?}");
+        assert!(possible.contains(&&*live_boots), "{turns} yields, {moved:?}: {live_boots:?}");
         // The files of an interrupted import are kept until the first write after six hours.
         advance(Duration::from_secs(6 * 3600)).await;
         for edge in [4, 5] {
@@ -294,7 +294,7 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
         let folders =
             folders.iter().filter(|name| name.starts_with('0') && !name.ends_with("place"));
         assert_eq!(folders.count(), 1, "{turns} yields");
-        seen.insert((moved, heard_of));
+        seen.insert((moved, live_boots));
         whole += usize::from(moved.1);
         turns += 1;
     }

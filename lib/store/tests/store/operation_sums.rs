@@ -63,8 +63,8 @@ impl Deployments {
             let mut delta = Delta::default();
             delta.observe(&layout, 1_000_000);
             let windows = BTreeMap::from([(WindowEnd(day * DAY_MS + DAY_MS / 2), delta)]);
-            let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
-            of_layout.add(group.id(&tenant), GroupContent { group, windows });
+            let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
+            layout_content.add(group.id(&tenant), GroupContent { group, windows });
         }
         self.batches += 1;
         let batch = batch_of(SHARD, self.batches, 0, &content);
@@ -89,12 +89,12 @@ impl Deployments {
         let naming = Naming::default();
         let view = self.store.views().remove(0);
         let selector = GroupSelector::new(&[], &naming);
-        let all = TimeRange { from_ms: 0, to_ms: DAYS * DAY_MS };
+        let all_days = TimeRange { from_ms: 0, to_ms: DAYS * DAY_MS };
         let precision = Precision { cuts_ms, idle_ms: 3_600_000 };
-        let found = view.find_operations(&tenant, &selector, all, precision).await;
+        let found = view.find_operations(&tenant, &selector, all_days, precision).await;
         let mut read = Read { groups: 0, spans: 0 };
         for (range, groups) in found.expect("it can be read") {
-            let ids = Vec::from_iter(groups.iter().map(|(id, _)| id));
+            let ids: Vec<_> = groups.iter().map(|(id, _)| id).collect();
             let request = WindowRequest {
                 range,
                 sums: true,
@@ -117,7 +117,7 @@ async fn open(disk: &MemoryDisk) -> RunningStore {
 async fn all_versions_are_one_group_also_after_rollups_and_a_restart() {
     let disk = MemoryDisk::new();
     let deployments = Deployments::new(&disk).await;
-    let midnights = Vec::from_iter((0..=DAYS).map(|day| day * DAY_MS));
+    let midnights: Vec<_> = (0..=DAYS).map(|day| day * DAY_MS).collect();
     assert_eq!(deployments.read(&midnights).await, Read { groups: 1, spans: 40 });
 
     let cutoffs =
@@ -149,7 +149,7 @@ async fn late_span_counts_at_once_and_is_added_to_the_sums_later() {
 #[tokio::test(start_paused = true)]
 async fn delete_hides_at_once_and_is_taken_out_of_the_sums_later() {
     let deployments = Deployments::new(&MemoryDisk::new()).await;
-    let matchers = Vec::from_iter(Matcher::new("service_version", MatchOp::Regex, "1."));
+    let matchers = vec![Matcher::new("service_version", MatchOp::Regex, "1.").expect("valid")];
     let request = DeleteRequest {
         id: DeleteId(1),
         tenant: Tenant::default(),

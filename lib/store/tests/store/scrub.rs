@@ -48,7 +48,7 @@ impl Running {
         self.store.stop().await;
     }
 
-    async fn say(&self, seq: u64, partition: i64) {
+    async fn apply(&self, seq: u64, partition: i64) {
         assert_eq!(self.store.propose(ShardId(0), batch(seq, partition)).await, Ok(Ack::Applied));
         self.store.checkpoint().await.expect("writes");
     }
@@ -63,8 +63,8 @@ impl Running {
         let histories = histories.expect("the shard can be read").into_iter();
         histories
             .map(|history| {
-                let of_layout = history.layouts.into_values().next().expect("it has spans");
-                (of_layout.opening.count / 1024, of_layout.windows.len())
+                let layout_history = history.layouts.into_values().next().expect("it has spans");
+                (layout_history.opening.count / 1024, layout_history.windows.len())
             })
             .collect()
     }
@@ -87,10 +87,10 @@ fn batch(seq: u64, partition: i64) -> ProducerMessage {
         let mut delta = Delta::default();
         delta.observe(&layout, 5_000_000);
         let end = WindowEnd(partition * PARTITION_MS + seq as i64 * 10_000);
-        let of_group =
+        let group_content =
             GroupContent { group: group(number), windows: BTreeMap::from([(end, delta)]) };
-        let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
-        of_layout.groups.insert(id(number), of_group);
+        let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
+        layout_content.groups.insert(id(number), group_content);
     }
     batch_of(ShardId(0), seq, seq as i64, &content)
 }
@@ -103,7 +103,7 @@ fn damage_the_archive(disk: &MemoryDisk) {
 async fn filled(disk: &MemoryDisk) -> Running {
     let running = Running::open(disk).await;
     for seq in 1..=24 {
-        running.say(seq, (seq as i64 - 1) / 8).await;
+        running.apply(seq, (seq as i64 - 1) / 8).await;
     }
     tokio::time::sleep(Duration::from_millis(300)).await;
     running
@@ -125,7 +125,7 @@ async fn a_damaged_row_makes_its_shard_fail_until_the_data_is_replaced() {
     let refused = running.store.propose(ShardId(0), batch(25, 3)).await.expect_err("it has failed");
     assert!(refused.is_retryable(), "{refused}");
     running.store.import(ShardId(0), &running.store, "before").await.expect("the disk is well");
-    running.say(25, 3).await;
+    running.apply(25, 3).await;
     assert_eq!(running.counts(0).await, [(0, 25); GROUPS as usize]);
     running.end().await;
 }

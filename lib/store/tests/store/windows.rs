@@ -122,7 +122,7 @@ fn group(number: u8) -> Group {
 }
 
 fn ids() -> Vec<GroupId> {
-    let mut ids = Vec::from_iter((0..GROUPS).map(|number| group(number).id(&Tenant::default())));
+    let mut ids: Vec<_> = (0..GROUPS).map(|number| group(number).id(&Tenant::default())).collect();
     ids.sort_unstable();
     ids
 }
@@ -332,7 +332,7 @@ async fn deletes_and_retention_free_space_although_no_data_arrives() {
 async fn a_cut_before_each_hour_reads_the_windows_of_five_minutes() {
     let shard = compacted_day().await;
     let hours = (1..=24).map(|hour| START_MS + hour * HOUR_MS);
-    let cuts_ms = Vec::from_iter(hours.flat_map(|time_ms| [time_ms - 15_000, time_ms]));
+    let cuts_ms: Vec<_> = hours.flat_map(|time_ms| [time_ms - 15_000, time_ms]).collect();
     let day = everything_in(START_MS, START_MS + DAY_MS);
     let (_, counts) =
         checked_read(shard.view(), WindowRequest { cuts_ms: Some(&cuts_ms), ..day }).await;
@@ -428,13 +428,13 @@ struct Question {
 }
 
 fn question() -> impl Strategy<Value = Question> {
-    let of_panel = (time(), select(vec![2, 5, 30, 60, 180]), select(vec![0, 15_000])).prop_map(
+    let panel_cuts = (time(), select(vec![2, 5, 30, 60, 180]), select(vec![0, 15_000])).prop_map(
         |(first_ms, step_minutes, extra_ms)| {
             let steps = (0..40).map(|step| first_ms + step * step_minutes * MINUTE_MS);
-            Vec::from_iter(steps.flat_map(|time_ms| [time_ms - extra_ms, time_ms]))
+            steps.flat_map(|time_ms| [time_ms - extra_ms, time_ms]).collect::<Vec<_>>()
         },
     );
-    let cuts = prop_oneof![vec(time(), 0..8), of_panel];
+    let cuts = prop_oneof![vec(time(), 0..8), panel_cuts];
     let range = prop_oneof![3 => range(), 1 => Just(TimeRange::ALL)];
     (range, cuts, proptest::option::of(time()), any::<[bool; 3]>()).prop_map(
         |(range, mut cuts_ms, values_after_ms, [sums, buckets, counters])| {

@@ -2,7 +2,7 @@
 
 use tributary_model::codec::DecodeError;
 
-/// The number of valid bits that [`BitReader::peek`] returns at least.
+/// The minimum number of valid bits that [`BitReader::peek`] returns.
 pub(super) const PEEK_BITS: u32 = 56;
 
 #[derive(Default)]
@@ -12,8 +12,8 @@ pub(super) struct BitWriter {
     held_bits: u32,
 }
 
-/// Reads zeros after the end of the stream, so that only [`BitReader::finish`] and loops have to
-/// check for it.
+/// A reader of a bit stream. It reads zeros after the end of the stream, so that only
+/// [`BitReader::finish`] and loops have to check for the end.
 pub(super) struct BitReader<'a> {
     bytes: &'a [u8],
     /// The number of bits that were read.
@@ -32,9 +32,11 @@ impl BitWriter {
         }
     }
 
-    /// Writes as many zeros as the value says, and a one.
+    /// Writes a number in unary code: `value` zeros, followed by a one.
     pub(super) fn unary(&mut self, value: u32) {
-        (0..value / 32).for_each(|_| self.write(0, 32));
+        for _ in 0..value / 32 {
+            self.write(0, 32);
+        }
         self.write(1 << (value % 32), value % 32 + 1);
     }
 
@@ -63,7 +65,7 @@ impl<'a> BitReader<'a> {
         BitReader { bytes, position: 0 }
     }
 
-    /// The bits from a position on.
+    /// Returns at least [`PEEK_BITS`] bits that start at a bit position, without consuming them.
     #[inline(always)]
     pub(super) fn peek(&self, position: usize) -> u64 {
         let rest = self.bytes.get(position / 8..).unwrap_or_default();
@@ -87,7 +89,7 @@ impl<'a> BitReader<'a> {
         self.read(width / 2) | self.read(width - width / 2) << (width / 2)
     }
 
-    /// Reads a number in unary code. It is at most `max`.
+    /// Reads a number in unary code. The result is capped at `max`.
     #[inline(always)]
     pub(super) fn unary(&mut self, max: u32) -> u32 {
         let zeros = (self.peek(self.position) | 1 << max).trailing_zeros();

@@ -28,22 +28,21 @@ impl Block {
         self.hidden.clear();
     }
 
-    /// Adds deltas of the head.
+    /// Adds deltas from the head as visible windows. `delta` is a scratch buffer.
     pub(crate) fn add_deltas(&mut self, deltas: Deltas<'_>, layout: &Layout, delta: &mut Delta) {
-        let read = deltas.each(Some(layout), delta, |end, delta| {
-            self.visible.push(end, end, delta);
-        });
-        read.expect("the deltas were checked when their batch was read");
+        deltas
+            .each(Some(layout), delta, |end, delta| self.visible.push(end, end, delta))
+            .expect("the deltas were checked when their batch was read");
     }
 
-    /// Adds the windows of an entry.
+    /// Decodes a run's entry, and adds its visible and its hidden windows to this block.
     pub(crate) fn add_entry(
         &mut self,
         entry: &[u8],
         layout: &Layout,
         reader: &mut BlockReader,
     ) -> Result<(), DecodeError> {
-        let EncodedBlock { visible, hidden } = EncodedBlock::of(entry)?;
+        let EncodedBlock { visible, hidden } = EncodedBlock::from_entry(entry)?;
         for (bytes, windows) in [(visible, &mut self.visible), (hidden, &mut self.hidden)] {
             let take = |first, end, delta: &Delta| windows.push(first, end, delta);
             reader.read(bytes, layout, Wanted::ALL, take)?;
@@ -57,13 +56,14 @@ impl Block {
         other.hidden.move_to(&mut self.hidden, |_| true);
     }
 
-    /// See [`Windows::merge`].
+    /// Moves each window to the end that `new_end` returns for it, and merges windows with the same
+    /// end. Visible and hidden windows stay apart. See [`Windows::merge`].
     pub(crate) fn merge(&mut self, new_end: impl Fn(WindowEnd) -> WindowEnd) {
         self.visible.merge(&new_end);
         self.hidden.merge(&new_end);
     }
 
-    /// Replaces the windows by their sums, which include the deleted ones.
+    /// Replaces the windows by one sum for each `interval`. The sums include the deleted windows.
     pub(crate) fn add_up(&mut self, interval: TimePartition) {
         self.hidden.move_to(&mut self.visible, |_| true);
         self.visible.add_up(interval);
@@ -79,7 +79,7 @@ impl Block {
 }
 
 impl<'a> EncodedBlock<'a> {
-    pub(crate) fn of(entry: &'a [u8]) -> Result<Self, DecodeError> {
+    pub(crate) fn from_entry(entry: &'a [u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(entry);
         Ok(EncodedBlock { hidden: r.bytes()?, visible: r.raw(r.left())? })
     }

@@ -11,8 +11,10 @@ use crate::delete::TimeRange;
 const WIDTH_MS: i64 = 10_000;
 
 fn windows(deltas: impl IntoIterator<Item = (i64, Delta)>) -> Vec<Window> {
-    let window = |(end, delta)| Window { first: WindowEnd(end), end: WindowEnd(end), delta };
-    deltas.into_iter().map(window).collect()
+    deltas
+        .into_iter()
+        .map(|(end, delta)| Window { first: WindowEnd(end), end: WindowEnd(end), delta })
+        .collect()
 }
 
 fn encoded(visible: &[Window], hidden: &[Window]) -> Vec<u8> {
@@ -30,7 +32,9 @@ fn decode(entry: &[u8]) -> Result<[Vec<Window>; 2], DecodeError> {
 
 fn spans(layout: &Layout, durations_ns: &[u64]) -> Delta {
     let mut delta = Delta::default();
-    durations_ns.iter().for_each(|ns| delta.observe(layout, *ns));
+    for ns in durations_ns {
+        delta.observe(layout, *ns);
+    }
     delta
 }
 
@@ -72,7 +76,9 @@ fn a_whole_partition_takes_few_bytes_a_window() {
     {
         let mut delta = || {
             let mut delta = Delta::default();
-            (0..each).for_each(|_| delta.observe_weighted(&layout, duration_ns(), weight));
+            for _ in 0..each {
+                delta.observe_weighted(&layout, duration_ns(), weight);
+            }
             delta
         };
         let rows = if each > 100 { 30 } else { 1000 };
@@ -114,7 +120,7 @@ fn delta() -> impl Strategy<Value = Delta> {
     let wrong = proptest::option::weighted(0.15, (0..2u8, 0..9u64));
     (btree_map(bucket, number(), 0..12), weight, sum, wrong).prop_map(
         |(buckets, weight, sum, wrong)| {
-            let spans = buckets.values().fold(0, |all: u64, spans| all.wrapping_add(*spans));
+            let spans = buckets.values().fold(0, |total: u64, spans| total.wrapping_add(*spans));
             let buckets = buckets
                 .into_iter()
                 .map(|(bucket, spans)| (bucket, spans.wrapping_mul(weight).max(1)))
@@ -143,7 +149,9 @@ fn observed_delta() -> impl Strategy<Value = Delta> {
     (proptest::collection::vec(duration_ns, 0..4), weight).prop_map(|(durations_ns, weight)| {
         let layout = Layout::default();
         let mut delta = Delta::default();
-        durations_ns.iter().for_each(|ns| delta.observe_weighted(&layout, *ns, weight));
+        for ns in &durations_ns {
+            delta.observe_weighted(&layout, *ns, weight);
+        }
         delta
     })
 }
@@ -160,7 +168,7 @@ fn one_slow_span_does_not_widen_the_sums_of_other_windows() {
         let duration_ns = |row: u64| if row == 7 { slowest_ns } else { 3_000_000 + row * 7919 };
         let window = |row| (row as i64 * WIDTH_MS, spans(&layout, &[duration_ns(row)]));
         let windows = windows((1..=300).map(window));
-        let deltas = Vec::from_iter(windows.iter().map(|window| &window.delta));
+        let deltas: Vec<_> = windows.iter().map(|window| &window.delta).collect();
         encode_sums(&deltas, &layout).len()
     };
     assert!(bytes(60_123_456_789) <= bytes(3_000_000) + 2);
@@ -177,7 +185,7 @@ proptest! {
             end: WindowEnd(end * WIDTH_MS),
             delta,
         };
-        let mut sums = Vec::from_iter(rows.into_iter().map(sum));
+        let mut sums: Vec<_> = rows.into_iter().map(sum).collect();
         sums.sort_by_key(|sum| sum.end);
         let hidden = windows(hidden);
         prop_assert_eq!(decode(&encoded(&sums, &hidden)), Ok([sums, hidden]));
@@ -192,9 +200,9 @@ proptest! {
     ) {
         let ends = (1..=4 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS);
         let windows = windows(ends.zip(deltas.into_iter().cycle()));
-        let bounds_ms = Vec::from_iter(bounds.into_iter().map(|row| row * WIDTH_MS));
+        let bounds_ms: Vec<_> = bounds.into_iter().map(|row| row * WIDTH_MS).collect();
         let pairs = bounds_ms.iter().step_by(2).zip(bounds_ms.iter().skip(1).step_by(2));
-        let ranges = Vec::from_iter(pairs.map(|(&from_ms, &to_ms)| TimeRange { from_ms, to_ms }));
+        let ranges: Vec<_> = pairs.map(|(&from_ms, &to_ms)| TimeRange { from_ms, to_ms }).collect();
         let wanted = Wanted { ranges: &ranges, values_after_ms: values_after * WIDTH_MS, sums };
         let mut expected = Vec::new();
         for Window { end, delta, .. } in &windows {
@@ -208,7 +216,7 @@ proptest! {
         let value = encoded(&windows, &[]);
         let mut read = Vec::new();
         let take = |_, end, delta: &Delta| read.push((end, delta.clone()));
-        let visible = EncodedBlock::of(&value).unwrap().visible;
+        let visible = EncodedBlock::from_entry(&value).unwrap().visible;
         let passed = BlockReader::default().read(visible, &Layout::default(), wanted, take);
         prop_assert_eq!(passed, Ok(expected.len()));
         prop_assert_eq!(read, expected);
@@ -218,7 +226,9 @@ proptest! {
     fn changed_bytes_are_rejected_or_decoded(deltas in deltas(1..4), changes: [(usize, u8); 2]) {
         let mut bytes = encoded(&windows((1..).map(|row| row * WIDTH_MS).zip(deltas)), &[]);
         let len = bytes.len();
-        changes.into_iter().for_each(|(at, byte)| bytes[at % len] = byte);
+        for (at, byte) in changes {
+            bytes[at % len] = byte;
+        }
         let _ = decode(&bytes);
     }
 }

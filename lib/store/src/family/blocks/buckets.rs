@@ -23,16 +23,18 @@ use super::bit_stream::{BitReader, BitWriter, PEEK_BITS, gamma_bits};
 /// windows of 10 s, decodes at most two chunks.
 pub(super) const CHUNK_WINDOWS: usize = 32;
 
-/// The forms of a window, which are written in unary.
+// The forms of a window, which are written in unary.
 const BY_SPAN: u32 = 0;
 const BY_BUCKET: u32 = 1;
-/// By bucket, with weights in place of numbers of spans. This is for spans with different weights.
+/// The form by bucket, with weights in place of numbers of spans. It is for windows whose spans
+/// have different weights.
 const WEIGHTS_BY_BUCKET: u32 = 2;
 const NO_BUCKETS: u32 = 3;
 
-/// A window with more spans is always encoded by bucket.
+/// The maximum number of spans in a window that is encoded by span. A window with more is always
+/// encoded by bucket.
 const MAX_SINGLE_SPANS: u64 = 256;
-/// The number of buckets that share a width.
+/// The number of buckets in a pack, whose numbers are all written with the same bit width.
 const PACK: usize = 8;
 
 const INVALID: DecodeError = DecodeError::Bad("block: buckets");
@@ -59,19 +61,21 @@ pub(super) fn encode_chunk(deltas: &[&Delta]) -> Vec<u8> {
     let Some((lowest, highest)) = firsts.clone().min().zip(firsts.max()) else { return Vec::new() };
     let spreads = ends.map(|(first, last)| usize::from(last - first)).filter(|spread| *spread > 0);
     let spread = (spreads.clone().sum::<usize>() / spreads.count().max(1)) as u16;
-    let header = Header { lowest, offset_bits: bits_of((highest - lowest).into()), spread };
+    let header = Header { lowest, offset_bits: bit_width((highest - lowest).into()), spread };
     let mut w = Writer::new();
     w.varint(lowest);
     w.varint(u32::from(spread) << 4 | header.offset_bits);
     let mut bits = BitWriter::default();
     let mut numbers = Vec::new();
-    deltas.iter().for_each(|delta| header.write(delta, &mut numbers, &mut bits));
+    for delta in deltas {
+        header.write(delta, &mut numbers, &mut bits);
+    }
     w.raw(&bits.into_bytes());
     w.into_bytes()
 }
 
 impl Header {
-    /// `numbers` is memory that is reused.
+    /// Encodes the buckets of one window, in the shorter form. `numbers` is a scratch buffer.
     fn write(self, delta: &Delta, numbers: &mut Vec<u64>, bits: &mut BitWriter) {
         let Some(&(first, _)) = delta.buckets.first() else { return bits.unary(NO_BUCKETS) };
         let weight = delta.common_weight();
@@ -103,7 +107,8 @@ impl Header {
         }
     }
 
-    /// The Rice code is shortest with as many lower bits as the logarithm of the mean distance.
+    /// The number of lower bits in the Rice code for a window with this many spans. The code is
+    /// shortest with as many as the logarithm of the mean distance.
     #[inline(always)]
     fn low_bits(self, spans: u32) -> u32 {
         // This is the logarithm of `spread / distances + 1/4`, without a division.
@@ -115,13 +120,15 @@ impl Header {
     }
 }
 
-/// `numbers` has the number of spans in each bucket from the first one on.
+/// Encodes a window by span. `numbers` has the number of spans in each bucket, starting at the
+/// window's first bucket.
 fn write_by_span(numbers: &[u64], low_bits: u32, bits: &mut BitWriter) {
     let each_distance = |take: &mut dyn FnMut(u32)| {
         let mut previous = 0;
         for (bucket, spans) in (0..).zip(numbers) {
-            (u64::from(bucket == 0)..*spans)
-                .for_each(|_| take(bucket - std::mem::replace(&mut previous, bucket)));
+            for _ in u64::from(bucket == 0)..*spans {
+                take(bucket - std::mem::replace(&mut previous, bucket));
+            }
         }
     };
     each_distance(&mut |distance| bits.write(u64::from(distance % (1 << low_bits)), low_bits));
@@ -130,34 +137,44 @@ fn write_by_span(numbers: &[u64], low_bits: u32, bits: &mut BitWriter) {
 
 fn write_by_bucket(numbers: &[u64], bits: &mut BitWriter) {
     bits.gamma(numbers.len().div_ceil(PACK) as u32 - 1);
-    for (pack, width, change) in packs(numbers) {
-        bits.gamma(change);
-        (0..PACK).for_each(|at| bits.write(pack.get(at).copied().unwrap_or(0), width));
+    for pack in packs(numbers) {
+        bits.gamma(pack.width_change);
+        for at in 0..PACK {
+            bits.write(pack.numbers.get(at).copied().unwrap_or(0), pack.width);
+        }
     }
 }
 
 fn bits_by_bucket(numbers: &[u64]) -> u32 {
-    let of_packs =
-        packs(numbers).map(|(_, width, change)| gamma_bits(change) + PACK as u32 * width);
-    gamma_bits(numbers.len().div_ceil(PACK) as u32 - 1) + of_packs.sum::<u32>()
+    let pack_bits: u32 =
+        packs(numbers).map(|pack| gamma_bits(pack.width_change) + PACK as u32 * pack.width).sum();
+    gamma_bits(numbers.len().div_ceil(PACK) as u32 - 1) + pack_bits
 }
 
-/// Each pack with its width, and the difference from the width before in zigzag encoding.
-fn packs(numbers: &[u64]) -> impl Iterator<Item = (&[u64], u32, u32)> {
+/// The numbers of up to [`PACK`] consecutive buckets, which are written with the same bit width.
+struct Pack<'a> {
+    numbers: &'a [u64],
+    width: u32,
+    /// The difference from the width of the previous pack, in zigzag encoding.
+    width_change: u32,
+}
+
+fn packs(numbers: &[u64]) -> impl Iterator<Item = Pack<'_>> {
     let mut previous = 0;
     numbers.chunks(PACK).map(move |pack| {
-        let width = bits_of(pack.iter().fold(0, |all, number| all | number));
+        let width = bit_width(pack.iter().fold(0, |union, number| union | number));
         let change = width as i32 - std::mem::replace(&mut previous, width as i32);
-        (pack, width, (change << 1 ^ change >> 31) as u32)
+        Pack { numbers: pack, width, width_change: (change << 1 ^ change >> 31) as u32 }
     })
 }
 
-fn bits_of(value: u64) -> u32 {
+fn bit_width(value: u64) -> u32 {
     u64::BITS - value.leading_zeros()
 }
 
 impl<'a> ChunkReader<'a> {
-    /// `None` if no window of the chunk has buckets.
+    /// Starts to read a chunk, for a layout with this number of `buckets`. Returns `None` if no
+    /// window of the chunk has buckets.
     pub(super) fn new(chunk: &'a [u8], buckets: usize) -> Result<Option<Self>, DecodeError> {
         if chunk.is_empty() {
             return Ok(None);
@@ -188,12 +205,12 @@ impl<'a> ChunkReader<'a> {
             usize::from(self.header.lowest) + self.bits.read(self.header.offset_bits) as usize;
         let last = match form {
             BY_SPAN if (1..=MAX_SINGLE_SPANS).contains(&spans) => {
-                let window = (first, spans as usize, weight);
+                let spans = spans as usize;
                 // Each of the usual cases is compiled with constant shifts.
                 match self.header.low_bits(spans as u32) {
-                    0 => self.read_by_span(window, 0, into)?,
-                    1 => self.read_by_span(window, 1, into)?,
-                    low_bits => self.read_by_span(window, low_bits, into)?,
+                    0 => self.read_by_span(first, spans, weight, 0, into)?,
+                    1 => self.read_by_span(first, spans, weight, 1, into)?,
+                    low_bits => self.read_by_span(first, spans, weight, low_bits, into)?,
                 }
             }
             BY_SPAN => return Err(INVALID),
@@ -202,12 +219,14 @@ impl<'a> ChunkReader<'a> {
         if last < self.buckets { Ok(()) } else { Err(INVALID) }
     }
 
-    /// Returns the last bucket. Whether a span begins a new bucket cannot be predicted, so the loop
-    /// does not branch on it.
+    /// Decodes a window that is encoded by span, and returns its last bucket. Whether a span begins
+    /// a new bucket cannot be predicted, so the loop does not branch on it.
     #[inline(always)]
     fn read_by_span(
         &mut self,
-        (first, spans, weight): (usize, usize, u64),
+        first: usize,
+        spans: usize,
+        weight: u64,
         low_bits: u32,
         into: &mut Vec<(u16, u64)>,
     ) -> Result<usize, DecodeError> {
@@ -255,7 +274,8 @@ impl<'a> ChunkReader<'a> {
         Ok(bucket)
     }
 
-    /// Returns the last bucket.
+    /// Decodes a window that is encoded by bucket, and returns its last bucket. Each number is
+    /// multiplied by `unit`.
     fn read_by_bucket(
         &mut self,
         first: usize,
@@ -282,15 +302,19 @@ impl<'a> ChunkReader<'a> {
                 0 => {}
                 1..=7 => {
                     let word = bits.read(PACK as u32 * width);
-                    (0..PACK).for_each(|at| {
+                    for at in 0..PACK {
                         add(pack + at, word >> (at as u32 * width) & ((1 << width) - 1));
-                    });
+                    }
                 }
                 8..=PEEK_BITS => {
-                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read(width)));
+                    for bucket in pack..pack + PACK {
+                        add(bucket, bits.read(width));
+                    }
                 }
                 57..=u64::BITS => {
-                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read_wide(width)));
+                    for bucket in pack..pack + PACK {
+                        add(bucket, bits.read_wide(width));
+                    }
                 }
                 _ => return Err(INVALID),
             }

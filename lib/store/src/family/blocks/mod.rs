@@ -30,15 +30,17 @@ use self::sums::encode_sums;
 pub(crate) use self::windows::{Window, Windows};
 use super::column;
 
-/// Stands in the place of the unit if several rows end at the same time, as sums do that would
-/// overflow. Gaps are in milliseconds then.
+/// The marker that is written in place of the time unit if several rows end at the same time, as
+/// sums do that would overflow. Gaps are in milliseconds then.
 const IRREGULAR: u64 = 0;
 
 /// How the times and counts of a long block are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
-    /// For the latest hours, which most queries read, and which compaction writes again.
+    /// Bit-packed columns, which are fast to decode. They are for the latest hours, which most
+    /// queries read, and which compaction writes again.
     Fast,
+    /// Columns that are compressed with pco where that saves space.
     Small,
 }
 
@@ -50,9 +52,9 @@ pub(crate) fn encode(
     encoding: Encoding,
     w: &mut Writer,
 ) {
-    let mut of_hidden = Writer::new();
-    write(hidden, layout, encoding, &mut of_hidden);
-    w.bytes(&of_hidden.into_bytes());
+    let mut hidden_writer = Writer::new();
+    write(hidden, layout, encoding, &mut hidden_writer);
+    w.bytes(&hidden_writer.into_bytes());
     write(visible, layout, encoding, w);
 }
 
@@ -61,9 +63,10 @@ pub(crate) fn is_long(block: &[u8]) -> bool {
     count_windows(block) >= column::PCO_MIN_DELTAS_LEN as u64
 }
 
-/// The number of visible windows in a block. It is 0 for one that cannot be read.
+/// The number of visible windows in a block, or 0 if the block cannot be decoded.
 pub(crate) fn count_windows(block: &[u8]) -> u64 {
-    let count = EncodedBlock::of(block).and_then(|block| Reader::new(block.visible).varint());
+    let count =
+        EncodedBlock::from_entry(block).and_then(|block| Reader::new(block.visible).varint());
     count.unwrap_or(0)
 }
 
@@ -73,7 +76,7 @@ fn write(windows: &[Window], layout: &Layout, encoding: Encoding, w: &mut Writer
     w.signed(first.end.0);
     let mut column = Vec::with_capacity(windows.len());
     write_times(windows, encoding, &mut column, w);
-    let deltas = Vec::from_iter(windows.iter().map(|window| &window.delta));
+    let deltas: Vec<_> = windows.iter().map(|window| &window.delta).collect();
     let spans = |delta: &&Delta| delta.spans;
     let weight = |delta: &&Delta| delta.count.checked_div(delta.spans).unwrap_or(0);
     let remainder = |delta: &&Delta| delta.count.checked_rem(delta.spans).unwrap_or(delta.count);
@@ -83,11 +86,13 @@ fn write(windows: &[Window], layout: &Layout, encoding: Encoding, w: &mut Writer
         encoding.write(&column, w);
     }
     w.bytes(&encode_sums(&deltas, layout));
-    deltas.chunks(CHUNK_WINDOWS).for_each(|deltas| w.bytes(&encode_chunk(deltas)));
+    for deltas in deltas.chunks(CHUNK_WINDOWS) {
+        w.bytes(&encode_chunk(deltas));
+    }
 }
 
 /// Writes the unit of all distances, which mostly is the width of a window, and then the gaps and
-/// the lengths. `column` is memory that is reused.
+/// the lengths. `column` is a scratch buffer.
 fn write_times(windows: &[Window], encoding: Encoding, column: &mut Vec<u64>, w: &mut Writer) {
     let gaps = windows.windows(2).map(|pair| pair[1].end.0.abs_diff(pair[0].end.0));
     let lengths = windows.iter().map(|window| window.end.0.abs_diff(window.first.0));
@@ -106,7 +111,7 @@ impl Encoding {
     fn write(self, values: &[u64], w: &mut Writer) {
         match self {
             Encoding::Fast => column::write_packed(values, w),
-            Encoding::Small => column::write_of_deltas(values, w),
+            Encoding::Small => column::write_for_deltas(values, w),
         }
     }
 }

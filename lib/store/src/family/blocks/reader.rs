@@ -11,18 +11,19 @@ use super::sums::Sums;
 use crate::delete::TimeRange;
 use crate::family::column;
 
-/// More rows than a slice can have. Each delete adds at most one deleted window for each hour.
+/// The maximum number of rows that a block may claim to have, which is more than a slice can hold.
+/// Each delete adds at most one deleted window for each hour.
 const MAX_ROWS: u64 = 1 << 20;
 
 /// The windows of a block that a reader needs, and which of their values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted<'a> {
-    /// In ascending order, and without overlaps.
+    /// The time ranges whose windows are needed, in ascending order and without overlaps.
     pub(crate) ranges: &'a [TimeRange],
     /// Windows that end at this time or before are passed without their sum and buckets.
     pub(crate) values_after_ms: i64,
-    /// Whether later windows get their sum. They always get their buckets, from which it is
-    /// computed.
+    /// Whether the sum is decoded for windows after `values_after_ms`. Their buckets are always
+    /// decoded, since the sum is computed from them.
     pub(crate) sums: bool,
 }
 
@@ -34,7 +35,7 @@ impl Wanted<'_> {
 /// Some windows of a group in ascending order, column by column, without their sums and buckets.
 #[derive(Clone, Copy, Debug)]
 pub struct WindowCounts<'a> {
-    /// There is at least one.
+    /// The end of each window. There is at least one window.
     pub ends: &'a [WindowEnd],
     pub spans: &'a [u64],
     pub counts: &'a [u64],
@@ -54,9 +55,11 @@ impl WindowCounts<'_> {
 
 /// Receives the wanted windows of a block.
 pub(crate) trait TakeWindows {
-    /// `first` and `last` differ for a sum of several windows.
+    /// Receives one window, or one sum of windows. `first` and `last` are the ends of its first and
+    /// last window, and differ only for a sum.
     fn window(&mut self, first: WindowEnd, last: WindowEnd, delta: &Delta);
 
+    /// Receives several windows at once, without their sums and buckets.
     fn counts(&mut self, windows: WindowCounts<'_>) {
         windows.for_each(|end, delta| self.window(end, end, delta));
     }
@@ -69,7 +72,7 @@ impl<F: FnMut(WindowEnd, WindowEnd, &Delta)> TakeWindows for F {
     }
 }
 
-/// Decodes blocks. It keeps its memory from one to the next.
+/// A decoder of blocks, which reuses its buffers from one block to the next.
 #[derive(Default)]
 pub(crate) struct BlockReader {
     ends: Vec<WindowEnd>,
@@ -77,7 +80,8 @@ pub(crate) struct BlockReader {
     lengths: Vec<u64>,
     spans: Vec<u64>,
     weights: Vec<u64>,
-    /// The remainders are decoded into it, and then the rest of each count is added.
+    /// The count of each window. The remainders are decoded into it first, and then spans times
+    /// weight is added.
     counts: Vec<u64>,
     delta: Delta,
 }
@@ -119,14 +123,17 @@ impl BlockReader {
         }
         let encoded_sums = r.bytes()?;
         let needs_sums = wanted.sums && wanted.values_after_ms < last_range.to_ms.min(extent.to_ms);
-        let decode_sums = || Sums::decode(encoded_sums, (all_rows, decoded.clone()), layout);
-        let sums = needs_sums.then(decode_sums).transpose()?;
+        let sums = if needs_sums {
+            Some(Sums::decode(encoded_sums, all_rows, decoded.clone(), layout)?)
+        } else {
+            None
+        };
         for ((count, spans), weight) in counts.iter_mut().zip(&*spans).zip(&*weights) {
             *count = count.wrapping_add(spans.wrapping_mul(*weight));
         }
         let rows_until = |time_ms: i64| ends.partition_point(|end| end.0 <= time_ms);
         let first_with_values = rows_until(wanted.values_after_ms);
-        let mut chunks = Chunks::new(&mut *r, decoded.start, [spans, weights], sums, layout);
+        let mut chunks = Chunks::new(&mut *r, decoded.start, spans, weights, sums, layout);
         let mut passed = 0;
         for range in ranges {
             let mut first = rows_until(range.from_ms);
@@ -135,8 +142,11 @@ impl BlockReader {
             let bare = first..first_with_values.min(until);
             if lengths.is_empty() && !bare.is_empty() {
                 first = bare.end;
-                let [spans, counts] = [&**spans, counts].map(|column| &column[bare.clone()]);
-                take.counts(WindowCounts { ends: &ends[bare], spans, counts });
+                take.counts(WindowCounts {
+                    ends: &ends[bare.clone()],
+                    spans: &spans[bare.clone()],
+                    counts: &counts[bare],
+                });
             }
             delta.clear();
             for (row, end) in (first..).zip(&ends[first..until]) {
@@ -152,8 +162,8 @@ impl BlockReader {
         Ok(passed)
     }
 
-    /// Decodes the ends of whole chunks of windows, and at least of all in the range. Returns their
-    /// rows, and the unit of their distances.
+    /// Decodes window ends into `self.ends`, in whole chunks that cover at least the given range.
+    /// Returns the rows that it decoded, and the unit of the distances between them.
     fn read_ends(
         &mut self,
         r: &mut Reader<'_>,
@@ -177,11 +187,11 @@ impl BlockReader {
         let mut first_row = 0;
         for gaps in self.gaps.as_chunks::<CHUNK_WINDOWS>().0 {
             let units = gaps.iter().sum::<u64>() + least_gap * CHUNK_WINDOWS as u64;
-            let of_next_chunk = end.wrapping_add_unsigned(units * unit_ms);
-            if of_next_chunk > from_ms {
+            let next_chunk_end = end.wrapping_add_unsigned(units * unit_ms);
+            if next_chunk_end > from_ms {
                 break;
             }
-            end = of_next_chunk;
+            end = next_chunk_end;
             first_row += CHUNK_WINDOWS;
         }
         self.ends.clear();
@@ -196,21 +206,22 @@ impl BlockReader {
     }
 }
 
-/// The chunks of a block's buckets and sums. Those without a wanted window are skipped.
+/// A cursor over the chunks of a block's buckets and sums. It skips chunks without a wanted window.
 struct Chunks<'a, 'v> {
     r: &'a mut Reader<'v>,
     /// The number of chunks in `r` that lie before the decoded windows, from which rows count.
     earlier_chunks: usize,
     spans: &'a [u64],
     weights: &'a [u64],
-    /// `None` if they are not wanted.
+    /// The decoder of the sums, or `None` if they are not wanted.
     sums: Option<Sums<'a>>,
     /// The number of buckets in the layout.
     buckets: usize,
     /// The chunk that was begun last. `None` if none of its windows has buckets.
     current: Option<ChunkReader<'v>>,
-    /// The windows of that chunk that have not been decoded are `next_row..end_row`.
+    /// The first window of the current chunk that has not been decoded.
     next_row: usize,
+    /// The row after the last window of the current chunk.
     end_row: usize,
 }
 
@@ -218,7 +229,8 @@ impl<'a, 'v> Chunks<'a, 'v> {
     fn new(
         r: &'a mut Reader<'v>,
         first_row: usize,
-        [spans, weights]: [&'a [u64]; 2],
+        spans: &'a [u64],
+        weights: &'a [u64],
         sums: Option<Sums<'a>>,
         layout: &Layout,
     ) -> Self {
@@ -277,7 +289,9 @@ impl<'a, 'v> Chunks<'a, 'v> {
     }
 
     fn next_chunk(&mut self) -> Result<&'v [u8], DecodeError> {
-        self.sums.as_mut().map(Sums::next_chunk).transpose()?;
+        if let Some(sums) = &mut self.sums {
+            sums.next_chunk()?;
+        }
         self.r.bytes()
     }
 }

@@ -23,7 +23,7 @@ use super::bit_stream::{BitReader, BitWriter, PEEK_BITS};
 use super::buckets::CHUNK_WINDOWS;
 use crate::family::column;
 
-/// Stands in the place of the divisor, which is never zero.
+/// The marker of the form by offsets. It is written in place of the divisor, which is never zero.
 const BY_OFFSETS: u128 = 0;
 
 /// Decodes the sums of a block.
@@ -47,11 +47,11 @@ enum Form<'a> {
     },
 }
 
-/// The sums that the buckets of a window allow, after the division.
+/// The range of sums that the buckets of a window allow, divided by the block's divisor.
 #[derive(Clone, Copy)]
 struct PossibleSums {
     least: u64,
-    /// There are at least two.
+    /// The number of possible sums, which is at least two.
     count: u64,
 }
 
@@ -67,19 +67,20 @@ fn encode_columns(deltas: &[&Delta], layout: &Layout, divisor: u128) -> Vec<u8> 
         let estimate = estimate(&delta.buckets, layout.middles_ns(), divisor);
         divided(delta.sum, divisor).wrapping_sub(estimate) as i128
     };
-    let differences = Vec::from_iter(deltas.iter().map(difference));
+    let differences: Vec<_> = deltas.iter().map(difference).collect();
     let least = differences.iter().min().copied().unwrap_or_default();
     let mut w = Writer::new();
     w.varint(divisor);
     w.varint(((least << 1) ^ (least >> 127)) as u128);
     for shift in [0, u64::BITS] {
         let half = |difference: &i128| (difference.wrapping_sub(least) as u128 >> shift) as u64;
-        column::write_of_deltas(&Vec::from_iter(differences.iter().map(half)), &mut w);
+        column::write_for_deltas(&differences.iter().map(half).collect::<Vec<_>>(), &mut w);
     }
     w.into_bytes()
 }
 
-/// `None` if a sum does not fit its buckets.
+/// Encodes the sums by offsets. Returns `None` if a sum lies outside the range that its buckets
+/// allow.
 fn encode_offsets(deltas: &[&Delta], layout: &Layout, divisor: u128) -> Option<Vec<u8>> {
     let mut w = Writer::new();
     w.varint(BY_OFFSETS);
@@ -87,7 +88,7 @@ fn encode_offsets(deltas: &[&Delta], layout: &Layout, divisor: u128) -> Option<V
     for chunk in deltas.chunks(CHUNK_WINDOWS) {
         let mut bits = BitWriter::default();
         for delta in chunk {
-            let possible = PossibleSums::of(&delta.buckets, layout, divisor);
+            let possible = PossibleSums::for_buckets(&delta.buckets, layout, divisor);
             let offset = divided(delta.sum, divisor).checked_sub(possible.least.into())?;
             let offset = u64::try_from(offset).ok().filter(|offset| *offset < possible.count)?;
             bits.write(offset, possible.width(offset));
@@ -98,10 +99,11 @@ fn encode_offsets(deltas: &[&Delta], layout: &Layout, divisor: u128) -> Option<V
 }
 
 impl<'a> Sums<'a> {
-    /// Prepares to decode the sums of the `wanted` ones of all `rows`.
+    /// Prepares to decode the sums of the `wanted` rows of a block that has `rows` rows.
     pub(super) fn decode(
         bytes: &'a [u8],
-        (rows, wanted): (usize, Range<usize>),
+        rows: usize,
+        wanted: Range<usize>,
         layout: &'a Layout,
     ) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
@@ -113,10 +115,12 @@ impl<'a> Sums<'a> {
         }
         let zigzag = r.varint_u128()?;
         let least = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
-        let [mut low, mut high] = [Vec::new(), Vec::new()];
+        let mut low = Vec::new();
+        let mut high = Vec::new();
         column::read_part(&mut r, rows, wanted.clone(), &mut low)?;
         column::read_part(&mut r, rows, wanted, &mut high)?;
-        r.finish().map(|()| Sums { layout, divisor, form: Form::Columns { least, low, high } })
+        r.finish()?;
+        Ok(Sums { layout, divisor, form: Form::Columns { least, low, high } })
     }
 
     /// Moves on to the next chunk of windows, or to the first one.
@@ -133,12 +137,13 @@ impl<'a> Sums<'a> {
     pub(super) fn read(&mut self, row: usize, buckets: &[(u16, u64)]) -> u128 {
         let quotient = match &mut self.form {
             Form::Offsets { chunk, .. } => {
-                let possible = PossibleSums::of(buckets, self.layout, self.divisor);
+                let possible = PossibleSums::for_buckets(buckets, self.layout, self.divisor);
                 let offset = chunk.read(possible.width(chunk.peek(chunk.position)));
                 u128::from(possible.least) + u128::from(offset)
             }
             Form::Columns { least, low, high } => {
-                let half = |of: &[u64]| u128::from(of.get(row).copied().unwrap_or_default());
+                let half =
+                    |column: &[u64]| u128::from(column.get(row).copied().unwrap_or_default());
                 let difference = least.wrapping_add(half(low) | half(high) << u64::BITS);
                 estimate(buckets, self.layout.middles_ns(), self.divisor).wrapping_add(difference)
             }
@@ -148,9 +153,10 @@ impl<'a> Sums<'a> {
 }
 
 impl PossibleSums {
-    /// Overflow is harmless, because the writer checks that each sum is among the possible ones.
+    /// Computes the range of sums from the bounds of a window's buckets. Overflow is harmless,
+    /// because the writer checks that each sum is among the possible ones.
     #[inline]
-    fn of(buckets: &[(u16, u64)], layout: &Layout, divisor: u128) -> Self {
+    fn for_buckets(buckets: &[(u16, u64)], layout: &Layout, divisor: u128) -> Self {
         let ranges_us = layout.ranges_us();
         let mut least = 0u64;
         let mut greatest = 0u64;
@@ -174,7 +180,8 @@ impl PossibleSums {
     }
 }
 
-/// Overflow is harmless, because the reader and the writer compute the same estimate.
+/// Estimates a window's sum, divided by `divisor`, as if each span lasted as long as the middle of
+/// its bucket. Overflow is harmless, because the reader and the writer compute the same estimate.
 #[inline]
 fn estimate(buckets: &[(u16, u64)], middles_ns: &[u64], divisor: u128) -> u128 {
     let product = |&(bucket, units): &(u16, u64)| {

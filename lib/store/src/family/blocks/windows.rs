@@ -7,19 +7,21 @@ use crate::family::TimePartition;
 /// A window, or the sum of several.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
-    /// The ends of the first and the last window with spans. If none has spans, both are the end of
-    /// the first window.
+    /// The end of the first window with spans, or of the first window if none has spans.
     pub(crate) first: WindowEnd,
+    /// The end of the last window with spans, or of the first window if none has spans.
     pub(crate) end: WindowEnd,
     pub(crate) delta: Delta,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
-    /// The first `len` are the list. The others keep the memory of their buckets.
+    /// The storage of the list, which is its first `len` elements. The others are kept so that the
+    /// memory of their buckets is reused.
     pool: Vec<Window>,
     len: usize,
-    /// The units of each bucket while windows are added up. Otherwise all are zero.
+    /// A scratch buffer for the units of each bucket while windows are added up. It is all zeros at
+    /// other times.
     units: Vec<u64>,
 }
 
@@ -68,7 +70,9 @@ impl Windows {
             window.end = new_end(window.end);
             window.first = window.end;
         }
-        self.combine(|windows| windows.iter().take_while(|one| one.end == windows[0].end).count());
+        self.combine(|windows| {
+            windows.iter().take_while(|window| window.end == windows[0].end).count()
+        });
     }
 
     /// Adds up windows, or finer sums, by interval. An interval gets several sums if one would
@@ -98,7 +102,7 @@ impl Windows {
     /// windows, and returns how many of them make the next sum.
     fn combine(&mut self, mut parts: impl FnMut(&[Window]) -> usize) {
         let windows = &mut self.pool[..self.len];
-        // This sort is fast for input that consists of sorted runs.
+        // This sort is fast for input that consists of sorted sequences.
         windows.sort_by_key(|window| window.end);
         self.len = 0;
         let mut from = 0;
@@ -146,7 +150,10 @@ fn add_to_first(windows: &mut [Window], units: &mut Vec<u64>) {
         }
     }
     let sum = &mut windows[0];
-    (sum.first, sum.end) = ends.unwrap_or((sum.first, sum.end));
+    if let Some((first, end)) = ends {
+        sum.first = first;
+        sum.end = end;
+    }
     total.buckets = std::mem::take(&mut sum.delta.buckets);
     total.buckets.clear();
     for (bucket, units) in units.iter_mut().enumerate().take(above_highest).skip(lowest) {

@@ -16,10 +16,10 @@ use tributary_model::{Point, SampleValue};
 use super::{composite, floats, times};
 use crate::family::EIGHT_HOURS;
 
-/// Writes points whose times ascend. There must be some.
+/// Writes points in columns. There must be at least one point, and their times must ascend.
 pub(super) fn write(points: &[Point], has_composites: bool, w: &mut Writer) {
     w.varint_u64(points.len() as u64);
-    times::write(&Vec::from_iter(points.iter().map(|(time_ms, _)| *time_ms)), w);
+    times::write(&points.iter().map(|(time_ms, _)| *time_ms).collect::<Vec<_>>(), w);
     let values = points.iter().map(|(_, value)| value);
     if has_composites {
         composite::write(values.clone(), w);

@@ -1,8 +1,8 @@
 //! The encoding of the histograms and exemplars among the samples of a row.
 //!
 //! ```text
-//! row:     rows with exemplars │ their bytes │ rows with histograms │ runs
-//! run:     number of histograms │ size of its columns │ columns
+//! row:     rows with exemplars │ their bytes │ rows with histograms │ segments
+//! segment: number of histograms │ size of its columns │ columns
 //! columns: number of fields │ for each field: key · histograms that have it · floats
 //! ```
 //!
@@ -11,8 +11,8 @@
 //! does not depend on how much their buckets differ.
 //!
 //! A field takes 16 bytes while columns are built or read, eight times as much as in a
-//! [`SampleValue`]. So the histograms of a row are divided into **runs**, and only one run is in
-//! that form at a time.
+//! [`SampleValue`]. So the histograms of a row are divided into **segments**, and only one segment
+//! is in that form at a time.
 
 use std::collections::BTreeMap;
 
@@ -21,35 +21,35 @@ use tributary_model::{NativeHistogram, SampleValue};
 
 use super::{floats, rows};
 
-/// A run ends once it has this many fields, which take 2 MiB. That is more than a time partition
-/// has if a histogram with 60 buckets is sampled every 15 seconds.
-const RUN_FIELDS: usize = 1 << 17;
+/// The number of fields at which a segment ends. They take 2 MiB, and are more than a time
+/// partition has if a histogram with 60 buckets is sampled every 15 seconds.
+const SEGMENT_FIELDS: usize = 1 << 17;
 
 pub(super) fn write<'a>(values: impl Iterator<Item = &'a SampleValue>, w: &mut Writer) {
     let mut exemplar_rows = Vec::new();
     let mut exemplars = Writer::new();
     let mut histogram_rows = Vec::new();
-    let mut runs = Writer::new();
-    let mut run = Run::default();
+    let mut segments = Writer::new();
+    let mut segment = Segment::default();
     for (row, value) in values.enumerate() {
         if let Some(histogram) = value.histogram() {
             histogram_rows.push(row);
-            run.add(&histogram);
-            if run.fields >= RUN_FIELDS {
-                std::mem::take(&mut run).write(&mut runs);
+            segment.add(&histogram);
+            if segment.fields >= SEGMENT_FIELDS {
+                std::mem::take(&mut segment).write(&mut segments);
             }
         } else if matches!(value, SampleValue::Composite(_)) {
             exemplar_rows.push(row);
             value.encode(&mut exemplars);
         }
     }
-    if run.histograms > 0 {
-        run.write(&mut runs);
+    if segment.histograms > 0 {
+        segment.write(&mut segments);
     }
     rows::write(&exemplar_rows, w);
     w.raw(&exemplars.into_bytes());
     rows::write(&histogram_rows, w);
-    w.raw(&runs.into_bytes());
+    w.raw(&segments.into_bytes());
 }
 
 /// Returns the value of each row, or `None` if it is a float. A histogram that is not wanted is not
@@ -57,31 +57,34 @@ pub(super) fn write<'a>(values: impl Iterator<Item = &'a SampleValue>, w: &mut W
 /// ends the read with its error.
 pub(super) fn read(
     r: &mut Reader<'_>,
-    of: usize,
+    row_count: usize,
     is_wanted: impl Fn(usize) -> bool,
     mut charge: impl FnMut(usize) -> Result<(), DecodeError>,
 ) -> Result<Vec<Option<SampleValue>>, DecodeError> {
-    let mut values = vec![None; of];
-    for row in rows::read(r, of)? {
+    let mut values = vec![None; row_count];
+    for row in rows::read(r, row_count)? {
         let exemplar = SampleValue::decode(r)?;
         if is_wanted(row) {
             charge(exemplar.heap_bytes())?;
         }
         values[row] = Some(exemplar);
     }
-    let histogram_rows = rows::read(r, of)?;
+    let histogram_rows = rows::read(r, row_count)?;
     let mut later = &histogram_rows[..];
     while !later.is_empty() {
         let divided = later.split_at_checked(r.varint()? as usize);
-        let (run_rows, rest) = divided.ok_or(DecodeError::Bad("samples: length of a run"))?;
+        let (segment_rows, rest) = divided.ok_or(DecodeError::Bad("samples: length of a run"))?;
         later = rest;
         let columns = r.bytes()?;
-        run_rows.iter().for_each(|row| values[*row] = Some(SampleValue::STALE));
-        if !run_rows.iter().any(|row| is_wanted(*row)) {
+        for row in segment_rows {
+            values[*row] = Some(SampleValue::STALE);
+        }
+        if !segment_rows.iter().any(|row| is_wanted(*row)) {
             continue;
         }
-        let fields = read_columns(columns, run_rows.len(), |index| is_wanted(run_rows[index]))?;
-        for (row, fields) in run_rows.iter().zip(fields).filter(|(row, _)| is_wanted(**row)) {
+        let fields =
+            read_columns(columns, segment_rows.len(), |index| is_wanted(segment_rows[index]))?;
+        for (row, fields) in segment_rows.iter().zip(fields).filter(|(row, _)| is_wanted(**row)) {
             let histogram = SampleValue::from(&NativeHistogram::from_fields(fields)?);
             charge(histogram.heap_bytes())?;
             values[*row] = Some(histogram);
@@ -90,16 +93,16 @@ pub(super) fn read(
     Ok(values)
 }
 
-/// The histograms of a run, as columns.
+/// Consecutive histograms of a row, as one column for each field.
 #[derive(Default)]
-struct Run {
+struct Segment {
     histograms: usize,
     fields: usize,
     /// For each key, the histograms that have this field, and its values.
     columns: BTreeMap<u32, (Vec<usize>, Vec<f64>)>,
 }
 
-impl Run {
+impl Segment {
     fn add(&mut self, histogram: &NativeHistogram) {
         for (key, number) in histogram.fields() {
             let (rows, numbers) = self.columns.entry(key).or_default();
@@ -124,7 +127,8 @@ impl Run {
     }
 }
 
-/// Returns the fields of each histogram of a run, or none if it is not wanted.
+/// Decodes the columns of a segment into the fields of each histogram. A histogram that is not
+/// wanted gets an empty list.
 fn read_columns(
     columns: &[u8],
     histograms: usize,
@@ -142,5 +146,6 @@ fn read_columns(
             }
         }
     }
-    r.finish().map(|()| fields)
+    r.finish()?;
+    Ok(fields)
 }

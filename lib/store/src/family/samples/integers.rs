@@ -27,7 +27,7 @@ const STEPS: u8 = 3;
 const SPARSE_VALUES: u8 = 4;
 const SPARSE_STEPS: u8 = 5;
 
-/// Estimated size of the row numbers in a sparse encoding, without the numbers themselves.
+/// The estimated fixed overhead of the sparse encoding's list of rows, in bits.
 const SPARSE_BITS: usize = 32;
 
 /// Integers in the encoding that was chosen for them.
@@ -43,23 +43,23 @@ pub(super) struct Differences {
     units: Vec<u64>,
     /// The rows that differ from the minimum, if the sparse encoding is used.
     sparse: Option<Vec<usize>>,
-    /// Estimated size when packed.
+    /// The estimated size of the encoding, in bits.
     bits: usize,
 }
 
 impl Integers {
-    pub(super) fn of(values: &[i64]) -> Self {
+    pub(super) fn new(values: &[i64]) -> Self {
         let first = values.first().copied().unwrap_or_default();
         if values.iter().all(|value| *value == first) {
             return Integers::Same(first);
         }
         let steps: Vec<i64> = values.windows(2).map(|pair| pair[1].wrapping_sub(pair[0])).collect();
-        let plain = Integers::Values(Differences::of(values));
-        let steps = Integers::Steps(first, Differences::of(&steps));
+        let plain = Integers::Values(Differences::new(values));
+        let steps = Integers::Steps(first, Differences::new(&steps));
         if steps.bits() < plain.bits() { steps } else { plain }
     }
 
-    /// Estimated size, to choose between encodings.
+    /// The estimated size of the encoding in bits, which is used to choose between encodings.
     pub(super) fn bits(&self) -> usize {
         match self {
             Integers::Same(_) => 0,
@@ -107,12 +107,14 @@ pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, DecodeEr
 }
 
 impl Differences {
-    fn of(values: &[i64]) -> Self {
+    fn new(values: &[i64]) -> Self {
         let least = values.iter().min().copied().unwrap_or_default();
         let mut units: Vec<u64> = values.iter().map(|v| v.wrapping_sub(least) as u64).collect();
         let unit = units.iter().fold(0, |unit, units| common_divisor(unit, *units)).max(1);
         if unit > 1 {
-            units.iter_mut().for_each(|units| *units /= unit);
+            for units in &mut units {
+                *units /= unit;
+            }
         }
         let width = widest(units.iter().copied());
         let packed = units.len() * width;
@@ -122,18 +124,19 @@ impl Differences {
         differences
     }
 
-    /// Chooses the sparse encoding if it is smaller. Not for long columns, as pco compresses a
-    /// frequent minimum well.
+    /// Switches to the sparse encoding if it is smaller. Long columns never switch, as pco
+    /// compresses a frequent minimum well.
     fn choose_sparse(&mut self, width: usize, packed: usize) {
         let differing = || self.units.iter().enumerate().filter(|(_, units)| **units > 0);
         if self.units.len() >= column::PCO_MIN_LEN || differing().count() > self.units.len() / 2 {
             return;
         }
         let sparse: Vec<usize> = differing().map(|(row, _)| row).collect();
-        let alone = SPARSE_BITS + sparse.len() * (width + widest(rows::skipped_before(&sparse)));
-        if alone < packed {
+        let sparse_bits =
+            SPARSE_BITS + sparse.len() * (width + widest(rows::skipped_before(&sparse)));
+        if sparse_bits < packed {
             self.sparse = Some(sparse);
-            self.bits -= packed - alone;
+            self.bits -= packed - sparse_bits;
         }
     }
 
@@ -171,7 +174,9 @@ fn read_differences(
         let sparse = rows::read(r, rows)?;
         let mut values = vec![least; rows];
         let units = column::read(r, sparse.len())?;
-        sparse.into_iter().zip(units).for_each(|(row, units)| values[row] = value(units));
+        for (row, units) in sparse.into_iter().zip(units) {
+            values[row] = value(units);
+        }
         return Ok(values);
     }
     let mut units = column::read(r, rows)?;
@@ -198,7 +203,7 @@ mod tests {
 
     fn written(values: &[i64]) -> Vec<u8> {
         let mut w = Writer::new();
-        Integers::of(values).write(&mut w);
+        Integers::new(values).write(&mut w);
         w.into_bytes()
     }
 

@@ -23,7 +23,7 @@ use std::ops::RangeInclusive;
 use tributary_model::Point;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
-/// A part of an entry.
+/// An encoded list of samples. An entry of a run of samples consists of one or more of these.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Part<'a>(&'a [u8]);
 
@@ -31,8 +31,8 @@ const PLAIN: u8 = 1;
 const COLUMNS: u8 = 2;
 const WITH_COMPOSITES: u8 = 3;
 
-/// The number of floats from which columns are worth their time. The runs of checkpoints mostly
-/// have fewer, and are merged soon.
+/// The minimum number of floats that are encoded in columns. For fewer, that is not worth the time.
+/// The runs of checkpoints mostly have fewer, and are merged soon.
 const MIN_COLUMN_POINTS: usize = 64;
 
 /// Appends a part to an entry, unless there are no points. Their times must ascend.
@@ -59,7 +59,10 @@ pub(crate) fn encode(points: &[Point], entry: &mut Writer) {
 pub(crate) fn parts(entry: &[u8]) -> impl Iterator<Item = Result<Part<'_>, DecodeError>> {
     let mut r = Reader::new(entry);
     std::iter::from_fn(move || {
-        let part = (!r.is_empty()).then(|| r.bytes().map(Part))?;
+        if r.is_empty() {
+            return None;
+        }
+        let part = r.bytes().map(Part);
         if part.is_err() {
             r = Reader::new(&[]);
         }
@@ -90,13 +93,14 @@ impl Part<'_> {
         r.finish()
     }
 
-    /// The memory that its histograms and exemplars take when they are decoded, in bytes.
+    /// The memory that the part's histograms and exemplars take when they are decoded, in bytes.
     pub(crate) fn composite_bytes(self) -> u64 {
         let rest = self.0.strip_prefix(&[WITH_COMPOSITES]);
         rest.and_then(|rest| Reader::new(rest).varint().ok()).unwrap_or(0)
     }
 
-    /// Whether it has so many histograms that other tasks should run after it was decoded.
+    /// Whether the part has so many histograms that the caller should yield to other tasks after
+    /// decoding it.
     pub(crate) fn is_slow_to_decode(self) -> bool {
         self.composite_bytes() > 64 << 10
     }

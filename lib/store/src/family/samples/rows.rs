@@ -12,11 +12,11 @@ pub(super) fn write(rows: &[usize], w: &mut Writer) {
     }
 }
 
-/// Reads row numbers of a column with `of` rows.
-pub(super) fn read(r: &mut Reader<'_>, of: usize) -> Result<Vec<usize>, DecodeError> {
+/// Reads the selected row numbers of a column that has `row_count` rows.
+pub(super) fn read(r: &mut Reader<'_>, row_count: usize) -> Result<Vec<usize>, DecodeError> {
     let len = match r.varint()? {
         0 => return Ok(Vec::new()),
-        len if len <= of as u64 => len as usize,
+        len if len <= row_count as u64 => len as usize,
         _ => return Err(DecodeError::Bad("samples: number of rows")),
     };
     let mut before = column::read(r, len)?;
@@ -24,7 +24,7 @@ pub(super) fn read(r: &mut Reader<'_>, of: usize) -> Result<Vec<usize>, DecodeEr
     let mut next = 0usize;
     let mut row = |before: u64| {
         let row = usize::try_from(before).ok().and_then(|before| next.checked_add(before));
-        let row = row.filter(|row| *row < of).ok_or(DecodeError::Bad("samples: row"))?;
+        let row = row.filter(|row| *row < row_count).ok_or(DecodeError::Bad("samples: row"))?;
         next = row + 1;
         Ok(row)
     };

@@ -13,7 +13,7 @@ type Points = BTreeMap<i64, SampleValue>;
 
 /// Encodes points as a part in columns, however few they are.
 fn encode(points: &Points) -> Vec<u8> {
-    let points = Vec::from_iter(points.clone());
+    let points: Vec<_> = points.clone().into_iter().collect();
     let mut w = Writer::new();
     if points.is_empty() {
         return vec![PLAIN, 0];
@@ -104,12 +104,12 @@ fn an_entry_has_few_floats_plainly_and_many_in_columns() {
     let many = every(10_000, [1.0; MIN_COLUMN_POINTS]);
     let mut w = Writer::new();
     for points in [&few, &Points::new(), &many] {
-        super::encode(&Vec::from_iter(points.clone()), &mut w);
+        super::encode(&points.clone().into_iter().collect::<Vec<_>>(), &mut w);
     }
     let entry = w.into_bytes();
     assert_eq!(hex(&entry), PINNED_ENTRY);
-    let decoded = parts(&entry).map(|part| decode(part?.0));
-    assert_eq!(Vec::from_iter(decoded), [Ok(few), Ok(many)]);
+    let decoded: Vec<_> = parts(&entry).map(|part| decode(part?.0)).collect();
+    assert_eq!(decoded, [Ok(few), Ok(many)]);
 }
 
 const PINNED_ENTRY: &str = "1f010490b2cb91af3334ff07904e40904e32fd3f904e0181808080808080fd1f110240a0e496a3de66904e00000000010200";
@@ -167,11 +167,11 @@ proptest! {
 
     #[test]
     fn plain_floats_round_trip(values in btree_map(any::<i64>(), value(), 1..20)) {
-        let points = Points::from_iter(values.into_iter().map(|(time_ms, value)| (time_ms, value.into())));
+        let points: Points = values.into_iter().map(|(time_ms, value)| (time_ms, value.into())).collect();
         let mut w = Writer::new();
-        super::encode(&Vec::from_iter(points.clone()), &mut w);
+        super::encode(&points.clone().into_iter().collect::<Vec<_>>(), &mut w);
         let entry = w.into_bytes();
-        prop_assert_eq!(Vec::from_iter(parts(&entry).map(|part| decode(part?.0))), [Ok(points)]);
+        prop_assert_eq!(parts(&entry).map(|part| decode(part?.0)).collect::<Vec<_>>(), [Ok(points)]);
     }
 
     #[test]
@@ -201,7 +201,9 @@ fn a_row_keeps_floats_histograms_and_exemplars_and_a_bucket_takes_few_bits() {
     let mut draws = draws(8);
     let mut points = every(15_000, [0.5; 1920]);
     for value in points.values_mut().skip(3) {
-        counts.iter_mut().zip(&mut draws).for_each(|(count, draw)| *count += draw as f64 + 1.0);
+        for (count, draw) in counts.iter_mut().zip(&mut draws) {
+            *count += draw as f64 + 1.0;
+        }
         let positive = (-20..).zip(counts).collect();
         let count = counts.iter().sum();
         *value = (&tributary_model::NativeHistogram {
@@ -228,7 +230,7 @@ fn a_row_keeps_floats_histograms_and_exemplars_and_a_bucket_takes_few_bits() {
 }
 
 #[test]
-fn wide_histograms_are_charged_one_by_one_as_their_runs_are_read() {
+fn wide_histograms_are_charged_one_by_one_as_their_segments_are_read() {
     let wide = |time_ms: i64| {
         let positive = (0..1024).map(|index| (index, (1 + time_ms % 2) as f64)).collect();
         let histogram = tributary_model::NativeHistogram { positive, ..Default::default() };
@@ -246,7 +248,7 @@ fn wide_histograms_are_charged_one_by_one_as_their_runs_are_read() {
         (outcome.map(|()| found), bytes)
     };
     let size = wide(0).1.heap_bytes();
-    // The first run ends after 128 histograms.
+    // The first segment ends after 128 histograms.
     assert_eq!(read(127..=128, usize::MAX), (Ok(vec![wide(127), wide(128)]), 2 * size));
     let (refused, bytes) = read(0..=299, 10 * size);
     assert!(refused.is_err() && bytes == 11 * size);

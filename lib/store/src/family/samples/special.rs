@@ -47,11 +47,13 @@ pub(super) fn write(values: impl Iterator<Item = u64>, w: &mut Writer) -> Vec<f6
     others
 }
 
-pub(super) fn read(r: &mut Reader<'_>, of: usize) -> Result<SpecialValues, DecodeError> {
-    let rows = rows::read(r, of)?;
+pub(super) fn read(r: &mut Reader<'_>, row_count: usize) -> Result<SpecialValues, DecodeError> {
+    let rows = rows::read(r, row_count)?;
     let mut bits = if rows.is_empty() { Vec::new() } else { column::read(r, rows.len())? };
     bits.resize(rows.len(), 0);
-    bits.iter_mut().for_each(|bits| *bits ^= STALE);
+    for bits in &mut bits {
+        *bits ^= STALE;
+    }
     Ok(SpecialValues { rows, bits })
 }
 

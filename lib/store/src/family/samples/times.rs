@@ -30,7 +30,7 @@ pub(super) fn write(times: &[i64], w: &mut Writer) {
     w.signed(times[0]);
     w.varint_u64(interval);
     column::write(&skipped, w);
-    Integers::of(&deviations).write(w);
+    Integers::new(&deviations).write(w);
 }
 
 pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, DecodeError> {
@@ -47,7 +47,7 @@ pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, DecodeEr
         on_time = on_time.wrapping_add(gap as i64);
         times.push(on_time.wrapping_add(deviation));
     }
-    if times.is_sorted_by(|one, next| one < next) {
+    if times.is_sorted_by(|time, next| time < next) {
         Ok(times)
     } else {
         Err(DecodeError::Bad("samples: times"))
@@ -61,9 +61,9 @@ fn interval(gaps: &[u64]) -> u64 {
         return 0;
     }
     let middle = *gaps.to_vec().select_nth_unstable(gaps.len() / 2).1;
-    let all: u128 = gaps.iter().map(|gap| u128::from(*gap)).sum();
+    let total: u128 = gaps.iter().map(|gap| u128::from(*gap)).sum();
     let parts: u128 = gaps.iter().map(|gap| u128::from(intervals(*gap, middle))).sum();
-    ((all + parts / 2) / parts) as u64
+    ((total + parts / 2) / parts) as u64
 }
 
 fn intervals(gap: u64, interval: u64) -> u64 {

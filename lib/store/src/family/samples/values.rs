@@ -19,12 +19,12 @@ use super::integers::{self, Integers};
 const POWERS: [f64; 10] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
 const FLOATS: u8 = POWERS.len() as u8;
 
-/// Maximum correction of a decimal, in floats. With a larger one, any value would be near some
-/// decimal.
+/// The maximum distance between a value and the decimal that stands for it, counted in
+/// representable floats. With a larger limit, any value would be near some decimal.
 const MAX_CORRECTION: u64 = 1 << 10;
 
 pub(super) fn write(values: &[f64], w: &mut Writer) {
-    let floats = || Integers::of(&values.iter().copied().map(float_index).collect::<Vec<_>>());
+    let floats = || Integers::new(&values.iter().copied().map(float_index).collect::<Vec<_>>());
     let Some(decimal_places) = decimal_places(values) else {
         w.u8(FLOATS);
         return floats().write(w);
@@ -35,8 +35,8 @@ pub(super) fn write(values: &[f64], w: &mut Writer) {
         float_index(*value).wrapping_sub(float_index(*whole as f64 / power))
     };
     let corrections: Vec<i64> = values.iter().zip(&whole).map(correction).collect();
-    let whole = Integers::of(&whole);
-    let corrections = Integers::of(&corrections);
+    let whole = Integers::new(&whole);
+    let corrections = Integers::new(&corrections);
     if corrections.bits() > 0 {
         let floats = floats();
         if floats.bits() < whole.bits() + corrections.bits() {

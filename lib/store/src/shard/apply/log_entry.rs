@@ -21,7 +21,7 @@ pub struct LogEntry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EntryContent {
-    /// Nothing. A new leader proposes it.
+    /// An entry without content, which a new leader proposes.
     Blank,
     /// The replicas of the shard, in the encoding of the `raft` crate.
     Membership(Bytes),
@@ -29,7 +29,7 @@ pub enum EntryContent {
     Commands(Bytes),
 }
 
-/// The answer to a command.
+/// A shard's response to a command.
 pub type Answer = Result<Ack, ProposeError>;
 
 const ENTRY_V1: u8 = 1;
@@ -71,7 +71,7 @@ impl LogEntry {
         Ok(LogEntry { leader, content })
     }
 
-    /// The length of its commands once the batches of edges are decompressed.
+    /// The size of the entry's commands in bytes, once the batches of edges are decompressed.
     pub(crate) fn inflated_bytes(&self) -> usize {
         let EntryContent::Commands(commands) = &self.content else { return 0 };
         let mut r = Reader::new(commands);
@@ -127,7 +127,9 @@ mod tests {
         };
         let command = ShardCommand::from(ProducerMessage::Batch(batch)).into();
         let mut w = Writer::new();
-        (0..3).for_each(|_| push_command(&command, &mut w));
+        for _ in 0..3 {
+            push_command(&command, &mut w);
+        }
         let content = EntryContent::Commands(w.into_bytes().into());
         let entry = LogEntry { leader: Leader { term: 1, node: 1 }, content };
         assert!(entry.encode().len() < 1000);
@@ -143,7 +145,9 @@ mod tests {
         let commands: Vec<TimestampedCommand> =
             commands.into_iter().map(TimestampedCommand::from).collect();
         let mut w = Writer::new();
-        commands.iter().for_each(|command| push_command(command, &mut w));
+        for command in &commands {
+            push_command(command, &mut w);
+        }
         let encoded = Bytes::from(w.into_bytes());
         assert_eq!(decode_commands(&encoded), Ok(commands));
         assert!(decode_commands(&encoded.slice(1..)).is_err());

@@ -37,7 +37,9 @@ pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
         }
         ShardCommand::SuspendProducers { except } => {
             w.u8(SUSPEND_PRODUCERS);
-            except.iter().for_each(|edge| w.fixed(edge.0));
+            for edge in except {
+                w.fixed(edge.0);
+            }
         }
         ShardCommand::ExpireSeries(expired) => {
             w.u8(EXPIRE_SERIES);
@@ -75,8 +77,11 @@ pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> 
         }
         DELETE => DeleteCommand::decode(&mut r)?.into(),
         SUSPEND_PRODUCERS => {
-            let except = std::iter::from_fn(|| (!r.is_empty()).then(|| r.fixed().map(EdgeId)));
-            ShardCommand::SuspendProducers { except: except.collect::<Result<_, _>>()? }
+            let mut except = Vec::new();
+            while !r.is_empty() {
+                except.push(EdgeId(r.fixed()?));
+            }
+            ShardCommand::SuspendProducers { except }
         }
         EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
         EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until_ms: r.signed()? },

@@ -31,7 +31,7 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) cutoffs: &'a CutoffsByTenant,
     pub(crate) tombstones: &'a TombstoneSet,
     pub(crate) active_series: &'a ActiveSeriesCache,
-    /// Number of entries applied, including the one of these commands.
+    /// The number of applied entries, including the entry that is being planned.
     pub(crate) applied: u64,
     /// Whether an operator has skipped the entry. Its batches then count as applied, so that edges
     /// do not send them again, but their content is not read. Its other commands have no effect.
@@ -41,8 +41,8 @@ pub(crate) struct ApplyContext<'a> {
 /// How the commands of an entry change a shard's state.
 #[derive(Debug, Default)]
 pub(crate) struct StateChange {
-    /// The reply to each command, in order.
-    pub(crate) answers: Vec<Result<Ack, ProposeError>>,
+    /// The response to each command, in order.
+    pub(crate) responses: Vec<Result<Ack, ProposeError>>,
     /// The applied batches that are not empty.
     pub(crate) batches: Vec<HeadBatch>,
     /// The new state of each producer whose state changed.
@@ -56,8 +56,8 @@ pub(crate) struct StateChange {
     /// The new cutoffs of each tenant whose cutoffs moved.
     pub(crate) cutoffs: BTreeMap<Tenant, RetentionCutoffs>,
     pub(crate) tombstones: Vec<Tombstone>,
-    /// Tenants of which every series without data after this time has expired, so that older sample
-    /// counts can go.
+    /// Tenants whose scan for expired series has finished, each with the time up to which its
+    /// counts of ingested samples can now be removed.
     pub(crate) expired_counts: Vec<(Tenant, i64)>,
     /// Number of samples that were dropped because their time is before the tenant's cutoff.
     pub(crate) samples_expired: u64,
@@ -81,7 +81,7 @@ pub(crate) fn plan_apply(
         let unavailable = |reason: &str| {
             Err(ProposeError::Unavailable { shard: context.shard, reason: reason.into() })
         };
-        let answer = match command {
+        let response = match command {
             _ if context.is_skipped && command.producer().is_none() => {
                 unavailable("an operator has skipped the entry")
             }
@@ -102,7 +102,7 @@ pub(crate) fn plan_apply(
                 change.apply_rule_write(context, *epoch, write, *received_ms)
             }
         };
-        change.answers.push(answer);
+        change.responses.push(response);
     }
     change
 }
@@ -144,7 +144,9 @@ impl StateChange {
         let shard = context.shard;
         let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
         batch.set_until(context.applied);
-        self.batches.extend((!batch.is_empty()).then_some(batch));
+        if !batch.is_empty() {
+            self.batches.push(batch);
+        }
         self.producers.insert(producer, next);
         let lacks_rows = matches!(message, ProducerMessage::Batch(batch)
             if context.is_skipped || is_filtered(&batch.payload));
@@ -180,7 +182,9 @@ impl StateChange {
                 let shard = context.shard;
                 let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
                 batch.set_until(context.applied);
-                self.batches.extend((!batch.is_empty()).then_some(batch));
+                if !batch.is_empty() {
+                    self.batches.push(batch);
+                }
                 Ok(Ack::Applied)
             }
         }
@@ -194,7 +198,7 @@ impl StateChange {
         let shard = context.shard;
         let tenant = Tenant::new(&retention.tenant)
             .map_err(|error| ProposeError::Malformed { shard, reason: error.to_string() })?;
-        let before = self.cutoffs_of(context, &tenant);
+        let before = self.planned_cutoffs(context, &tenant);
         let moved = before.moved(retention.cutoffs);
         if moved == before {
             return Ok(Ack::Duplicate);
@@ -208,10 +212,10 @@ impl StateChange {
         context: ApplyContext<'_>,
         delete: &DeleteCommand,
     ) -> Result<Ack, ProposeError> {
-        let cutoffs = self.cutoffs_of(context, &delete.tenant);
+        let cutoffs = self.planned_cutoffs(context, &delete.tenant);
         let is_known = |tombstone: &Tombstone| {
             tombstone.is(delete.id)
-                && !tombstone.is_expired(self.cutoffs_of(context, &tombstone.delete.tenant))
+                && !tombstone.is_expired(self.planned_cutoffs(context, &tombstone.delete.tenant))
         };
         if context.tombstones.iter().chain(&self.tombstones).any(is_known) {
             return Ok(Ack::Duplicate);
@@ -237,11 +241,11 @@ impl StateChange {
         expired: &ExpireSeries,
     ) -> Result<Ack, ProposeError> {
         let ExpireSeries { tenant, groups, until_ms, after } = expired;
-        // Other entries came between. They may have data of these series.
+        // The shard has applied other entries since the scan. They may have data of these series.
         if after.is_some_and(|after| after + 1 != context.applied) {
             return Ok(Ack::Duplicate);
         }
-        let cutoffs = self.cutoffs_of(context, tenant);
+        let cutoffs = self.planned_cutoffs(context, tenant);
         // Counter sums are stored by month, so only whole months expire.
         let to_ms = cutoffs.month_ms().min(TimePartition::Month.start(until_ms.saturating_add(1)));
         if groups.is_empty() {
@@ -282,8 +286,9 @@ impl StateChange {
         }
         let known = || {
             let before = context.producers.iter().map(|(producer, _)| *producer);
-            let all: BTreeSet<_> = before.chain(self.producers.keys().copied()).collect();
-            all.into_iter()
+            let producers: BTreeSet<_> = before.chain(self.producers.keys().copied()).collect();
+            producers
+                .into_iter()
                 .filter_map(|producer| Some((producer, self.producer_state(context, producer)?)))
         };
         let live = known().filter(|(_, state)| !state.closed).map(|(_, state)| state.watermark_ms);
@@ -333,12 +338,17 @@ impl StateChange {
         context: ApplyContext<'a>,
         producer: ProducerId,
     ) -> Option<&'a ProducerState> {
-        let is_removed = self.removed_producers.contains(&producer);
-        let before = || context.producers.get(producer).filter(|_| !is_removed);
-        self.producers.get(&producer).or_else(before)
+        if let Some(state) = self.producers.get(&producer) {
+            return Some(state);
+        }
+        if self.removed_producers.contains(&producer) {
+            return None;
+        }
+        context.producers.get(producer)
     }
 
-    /// The command is alone in its entry, so no producer has changed yet.
+    /// Suspends all live producers, except for those of the edges in `except`. The command is alone
+    /// in its entry, so no producer has changed yet.
     fn suspend_producers(
         &mut self,
         context: ApplyContext<'_>,
@@ -354,7 +364,7 @@ impl StateChange {
     }
 
     /// The tenant's cutoffs after the commands planned so far.
-    fn cutoffs_of(&self, context: ApplyContext<'_>, tenant: &Tenant) -> RetentionCutoffs {
+    fn planned_cutoffs(&self, context: ApplyContext<'_>, tenant: &Tenant) -> RetentionCutoffs {
         let cutoffs = self.cutoffs.get(tenant).or_else(|| context.cutoffs.get(tenant));
         cutoffs.copied().unwrap_or_default()
     }
@@ -385,7 +395,7 @@ impl StateChange {
         payload: &[u8],
         received_ms: i64,
     ) -> Result<HeadBatch, String> {
-        let is_home = |of: SeriesRef| of.shard(context.shards) == context.shard.0;
+        let is_home = |series_ref: SeriesRef| series_ref.shard(context.shards) == context.shard.0;
         let mut expired = 0;
         let mut ahead = 0;
         let mut too_large = 0;
@@ -403,7 +413,7 @@ impl StateChange {
                     return &[];
                 }
                 let until = |time_ms| points.partition_point(|point| point.0 <= time_ms);
-                let first = until(self.cutoffs_of(context, tenant).samples_ms);
+                let first = until(self.planned_cutoffs(context, tenant).samples_ms);
                 let end = until(latest_ms).max(first);
                 expired += first as u64;
                 ahead += (points.len() - end) as u64;
@@ -457,8 +467,8 @@ mod tests {
         layout_content.groups.insert(id, GroupContent { group, windows });
         let shard = ShardId(if to_own_shard { id.shard(2) } else { 1 - id.shard(2) });
         let mut change = plan(&deltas, shard, 2);
-        assert_eq!(change.batches.is_empty(), change.answers[0].is_err());
-        change.answers.remove(0)
+        assert_eq!(change.batches.is_empty(), change.responses[0].is_err());
+        change.responses.remove(0)
     }
 
     fn plan(deltas: &DeltaSet, shard: ShardId, shards: u16) -> StateChange {
@@ -499,14 +509,14 @@ mod tests {
 
     #[test]
     fn a_shard_checks_the_sizes_that_a_stolen_edge_may_ignore() {
-        let refusal = |mut change: StateChange| change.answers.remove(0).unwrap_err().to_string();
-        assert_eq!(plan_series(1, 60_000, 366).answers, [Ok(Ack::Applied)]);
+        let refusal = |mut change: StateChange| change.responses.remove(0).unwrap_err().to_string();
+        assert_eq!(plan_series(1, 60_000, 366).responses, [Ok(Ack::Applied)]);
         assert!(refusal(plan_series(8, 60_000, 366)).contains("indexed_bytes"));
         assert!(refusal(plan_series(1200, 60_000, 1)).contains("batch_bytes"));
         assert!(refusal(plan_series(1, 1, 40_000)).contains("indexed_bytes"));
         let too_long = plan_series(2, 2 << 20, 360);
         assert_eq!(
-            (&too_long.answers[..], too_long.samples_too_large),
+            (&too_long.responses[..], too_long.samples_too_large),
             (&[Ok(Ack::AppliedInPart)][..], 720)
         );
         assert!(propose_with(Layout::new(1, vec![]).unwrap(), 20_000, true).is_err());
@@ -515,7 +525,7 @@ mod tests {
     #[test]
     fn a_batch_is_applied_as_a_whole_or_rejected_with_the_reason() {
         assert_eq!(propose(20_000, true), Ok(Ack::Applied));
-        let reason = |answer: Result<Ack, ProposeError>| answer.unwrap_err().to_string();
+        let reason = |response: Result<Ack, ProposeError>| response.unwrap_err().to_string();
         assert!(reason(propose(20_000, false)).contains("of another shard"));
         assert!(reason(propose(20_001, true)).contains("its layout does not have it"));
     }

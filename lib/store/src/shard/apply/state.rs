@@ -26,6 +26,7 @@ use crate::shard::model::ingested_samples::remove_counts_until;
 use crate::shard::model::options::ShardOptions;
 use crate::shard::model::view::{View, ViewData};
 
+/// The state of a shard's state machine in memory.
 pub(crate) struct ShardState {
     pub(crate) view: View,
     pub(crate) active_series: ActiveSeriesCache,
@@ -44,8 +45,8 @@ pub(crate) struct ShardState {
 /// The outcome of an entry.
 #[derive(Debug)]
 pub(crate) struct Applied {
-    /// The answer to each command.
-    pub(crate) answers: Vec<Answer>,
+    /// The response to each command, in order.
+    pub(crate) responses: Vec<Answer>,
     pub(crate) samples_expired: u64,
     pub(crate) samples_ahead: u64,
     pub(crate) samples_too_large: u64,
@@ -115,12 +116,12 @@ impl ShardState {
         } else {
             plan()?
         };
-        let answers = std::mem::take(&mut change.answers);
+        let responses = std::mem::take(&mut change.responses);
         let StateChange { samples_expired, samples_ahead, samples_too_large, .. } = change;
         self.change(options, change);
         self.view.data_mut().applied += 1;
         self.leader = entry.leader;
-        Ok(Applied { answers, samples_expired, samples_ahead, samples_too_large })
+        Ok(Applied { responses, samples_expired, samples_ahead, samples_too_large })
     }
 
     fn change(&mut self, options: &ShardOptions, change: StateChange) {
@@ -192,7 +193,9 @@ impl ShardState {
         assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
         self.view.contents.add(tenant, tenant_batch);
         tenant_batch.ingested.add_to(tenant, &mut self.view.data_mut().ingested);
-        tenant_batch.ingested.days().for_each(|day| self.active_series.touch(tenant, day));
+        for day in tenant_batch.ingested.days() {
+            self.active_series.touch(tenant, day);
+        }
         for IndexEntry { series_ref, day, .. } in tenant_batch.pending_index.iter() {
             self.active_series.insert(tenant, day, series_ref.id(), options.active_series_bytes);
         }
@@ -216,18 +219,19 @@ impl ShardState {
         self.written_until == self.view.applied
     }
 
-    /// Size of the data that no checkpoint contains, not even the one in progress.
+    /// The size in bytes of the data that no checkpoint contains, not even the one in progress.
     pub(crate) fn unwritten_bytes(&self) -> usize {
-        self.view.head.bytes_behind(self.frozen_until)
+        self.view.head.bytes_after(self.frozen_until)
     }
 
     pub(crate) fn has_moved_cutoffs(&self) -> bool {
         !self.changed.cutoffs.is_empty()
     }
 
-    /// Whether the cutoffs have moved so far that runs expire which a checkpoint should not keep
-    /// waiting. The writer gets the new cutoffs with the next one. The usual step of one day waits
-    /// for it, so that shards and replicas do not all compact at midnight.
+    /// Whether the cutoffs have moved so far that a checkpoint is due at once, because some run
+    /// expired at least a day ago. The writer learns new cutoffs only with a checkpoint. The usual
+    /// step of one day waits for the next regular one, so that shards and replicas do not all
+    /// compact at midnight.
     pub(crate) fn has_expired_runs(&self) -> bool {
         self.changed.cutoffs.iter().any(|tenant| {
             let cutoffs = self.view.cutoffs(tenant);
@@ -238,7 +242,7 @@ impl ShardState {
         })
     }
 
-    /// Starts a checkpoint: returns all that it has to write.
+    /// Starts a checkpoint, and returns everything that it has to write.
     pub(crate) fn freeze(&mut self) -> CheckpointInput {
         let Changed { mut producers, mut cutoffs, has_expired_producers } =
             std::mem::take(&mut self.changed);

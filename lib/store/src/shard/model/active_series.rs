@@ -12,12 +12,12 @@ use tributary_model::Tenant;
 
 use crate::family::Day;
 
-/// A tenant's table for the current day can always grow to this part of the limit, so that one
-/// tenant cannot take the cache from all others.
+/// The number of shares into which the memory limit is divided. A tenant's table for the current
+/// day can always grow to one share, so that one tenant cannot take the cache from all others.
 const TENANT_SHARES: usize = 64;
-/// A day other than the current one is dropped when it has had no data for this long.
+/// The time without data after which a day other than the current one is evicted.
 const IDLE_MS: u64 = 10 * 60_000;
-/// How often idle days are looked for.
+/// The interval between two searches for idle days.
 const SWEEP_EVERY_MS: u64 = 60_000;
 /// The memory of a day without its table, in bytes.
 const DAY_BYTES: usize = 256;
@@ -25,11 +25,13 @@ const DAY_BYTES: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct ActiveSeriesCache {
     tenants: BTreeMap<Tenant, BTreeMap<Day, IndexedSeries>>,
-    /// The time of receipt of the last batch, and that of the last search for idle days.
+    /// When the last batch was received.
     now_ms: i64,
+    /// When the cache last searched for idle days.
     swept_ms: i64,
-    /// The memory of the current day, and of all others, in bytes.
+    /// The memory of all tenants' tables for the current day, in bytes.
     current_bytes: usize,
+    /// The memory of the tables for all other days, in bytes.
     other_bytes: usize,
 }
 
@@ -49,8 +51,8 @@ impl ActiveSeriesCache {
 
     /// Sets the time, and drops the days that have become idle.
     pub(crate) fn advance_to(&mut self, now_ms: i64) {
-        let today = Day::of(now_ms);
-        let is_same_day = today == Day::of(self.now_ms);
+        let today = Day::containing(now_ms);
+        let is_same_day = today == Day::containing(self.now_ms);
         self.now_ms = now_ms;
         // The clocks of the cores differ, so the time can also go back.
         if is_same_day && now_ms.abs_diff(self.swept_ms) < SWEEP_EVERY_MS {
@@ -84,7 +86,7 @@ impl ActiveSeriesCache {
         // The current day has half of the budget, so that a backfill leaves capacity for it. A
         // table may double once more at the limit.
         let limit_bytes = budget_bytes / 4;
-        let is_current = day == Day::of(self.now_ms);
+        let is_current = day == Day::containing(self.now_ms);
         let bytes = if is_current { &mut self.current_bytes } else { &mut self.other_bytes };
         let known = self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day));
         let own_bytes = known.as_deref().map_or(0, IndexedSeries::bytes);
@@ -107,7 +109,9 @@ impl ActiveSeriesCache {
     /// Removes series, so that their next data defines them again.
     pub(crate) fn remove(&mut self, tenant: &Tenant, ids: impl Iterator<Item = u128> + Clone) {
         for indexed in self.tenants.get_mut(tenant).into_iter().flat_map(BTreeMap::values_mut) {
-            ids.clone().for_each(|id| _ = indexed.ids.remove(&(id as u64)));
+            for id in ids.clone() {
+                indexed.ids.remove(&(id as u64));
+            }
         }
     }
 
@@ -132,14 +136,17 @@ mod tests {
     const TODAY: Day = Day(10);
     const LIMIT_BYTES: usize = 10_000;
 
-    /// Has a day of these series arrive, and returns how many of them were in the cache.
+    /// Simulates the arrival of a day's data for this many series, and returns how many of them
+    /// were in the cache.
     fn receive(cache: &mut ActiveSeriesCache, now_ms: i64, day: Day, series: u128) -> usize {
         let tenant = Tenant::default();
         let (known, new): (Vec<_>, Vec<_>) =
             (0..series).partition(|id| cache.has(&tenant, day, *id));
         cache.advance_to(now_ms);
         cache.touch(&tenant, day);
-        new.into_iter().for_each(|id| cache.insert(&tenant, day, id, 4 * LIMIT_BYTES));
+        for id in new {
+            cache.insert(&tenant, day, id, 4 * LIMIT_BYTES);
+        }
         known.len()
     }
 
@@ -158,7 +165,9 @@ mod tests {
         cache.advance_to(NOON_MS);
         let small = Tenant::new("small").unwrap();
         for (tenant, series) in [(&Tenant::default(), 100_000), (&small, 200)] {
-            (0..series).for_each(|id| cache.insert(tenant, TODAY, id, 1 << 20));
+            for id in 0..series {
+                cache.insert(tenant, TODAY, id, 1 << 20);
+            }
         }
         assert!(!cache.has(&Tenant::default(), TODAY, 99_999));
         assert!(cache.has(&small, TODAY, 199));

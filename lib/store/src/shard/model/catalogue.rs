@@ -13,15 +13,24 @@ use crate::family::Day;
 use crate::run::{Content, Run, RunList, SeriesKind, Slice, Stream, overlapping};
 use crate::shard::model::tombstones::TombstoneSet;
 
-/// A copy shares the tenants and the lists that it does not change.
+/// The descriptions of all runs of a shard, by tenant and content. A clone shares the tenants and
+/// the lists that it does not change.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalogue(BTreeMap<Tenant, Arc<TenantRuns>>);
 
 #[derive(Clone, Debug, Default)]
 struct TenantRuns {
     lists: BTreeMap<Content, Arc<RunList>>,
-    /// The size of all their streams.
+    /// The size of all streams of the tenant's runs, in bytes.
     stored_bytes: u64,
+}
+
+/// The size of one tenant's part of a [`Catalogue`].
+pub(crate) struct CatalogueSize {
+    /// The memory of the descriptions of the tenant's runs.
+    pub(crate) memory_bytes: usize,
+    /// The size of the runs themselves, before RocksDB compresses them.
+    pub(crate) stored_bytes: u64,
 }
 
 impl Catalogue {
@@ -49,35 +58,41 @@ impl Catalogue {
 
     /// Packs the runs that have become old, and drops the copies that reads have unpacked.
     pub(crate) fn pack(self: &mut Arc<Self>) {
-        let packed = |(tenant, list): (&Tenant, &RunList)| Some((tenant.clone(), list.packed()?));
-        for (tenant, list) in Vec::from_iter(self.all().filter_map(packed)) {
+        let packed: Vec<_> = self
+            .all()
+            .filter_map(|(tenant, list)| Some((tenant.clone(), list.packed()?)))
+            .collect();
+        for (tenant, list) in packed {
             let tenant_runs = Arc::make_mut(Arc::make_mut(self).0.entry(tenant).or_default());
             tenant_runs.lists.insert(list.content(), Arc::new(list));
         }
     }
 
-    /// Each tenant with the memory of its lists, and the size of its runs, both in bytes.
-    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Tenant, usize, u64)> {
-        self.0.iter().map(|(tenant, of)| {
-            (tenant, of.lists.values().map(|list| list.memory_bytes()).sum(), of.stored_bytes)
+    /// Each tenant with the size of its part of the catalogue, and of its runs.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Tenant, CatalogueSize)> {
+        self.0.iter().map(|(tenant, runs)| {
+            let memory_bytes = runs.lists.values().map(|list| list.memory_bytes()).sum();
+            (tenant, CatalogueSize { memory_bytes, stored_bytes: runs.stored_bytes })
         })
     }
 
     /// The size of a tenant's runs, in bytes.
     pub(crate) fn stored_bytes(&self, tenant: &Tenant) -> u64 {
-        self.0.get(tenant).map_or(0, |of| of.stored_bytes)
+        self.0.get(tenant).map_or(0, |runs| runs.stored_bytes)
     }
 
-    /// The lists that another catalogue does not share.
+    /// The lists of this catalogue that `other` does not share, because they were changed, added or
+    /// removed in between.
     pub(crate) fn lists_not_in<'a>(
         &'a self,
         other: &'a Catalogue,
     ) -> impl Iterator<Item = (&'a Tenant, &'a RunList)> {
         let pairs = self.0.iter().map(|(tenant, own)| (tenant, own, other.0.get(tenant)));
-        let changed = pairs.filter(|(_, own, of)| of.is_none_or(|of| !Arc::ptr_eq(own, of)));
-        changed.flat_map(|(tenant, own, of_other)| {
+        let changed =
+            pairs.filter(|(_, own, theirs)| theirs.is_none_or(|theirs| !Arc::ptr_eq(own, theirs)));
+        changed.flat_map(|(tenant, own, other_runs)| {
             let is_changed = move |list: &&Arc<RunList>| {
-                let other = of_other.and_then(|of| of.lists.get(&list.content()));
+                let other = other_runs.and_then(|theirs| theirs.lists.get(&list.content()));
                 other.is_none_or(|other| !Arc::ptr_eq(list, other))
             };
             own.lists.values().filter(is_changed).map(move |list| (tenant, &**list))
@@ -92,7 +107,9 @@ impl Catalogue {
                 let after = later.list(tenant, before.content());
                 removed.extend(before.numbers_beside(after));
                 let kept = after.into_iter().flat_map(|after| after.numbers_beside(Some(before)));
-                kept.for_each(|number| _ = removed.remove(&number));
+                for number in kept {
+                    removed.remove(&number);
+                }
             }
         }
         removed
@@ -104,7 +121,9 @@ impl Catalogue {
 
     /// The runs of each tenant and content.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&Tenant, &RunList)> {
-        self.0.iter().flat_map(|(tenant, of)| of.lists.values().map(move |list| (tenant, &**list)))
+        self.0
+            .iter()
+            .flat_map(|(tenant, runs)| runs.lists.values().map(move |list| (tenant, &**list)))
     }
 
     /// A tenant's runs of each content.
@@ -112,15 +131,16 @@ impl Catalogue {
         &'a self,
         tenant: &Tenant,
     ) -> impl Iterator<Item = &'a RunList> + use<'a> {
-        self.0.get(tenant).into_iter().flat_map(|of| of.lists.values()).map(|list| &**list)
+        self.0.get(tenant).into_iter().flat_map(|runs| runs.lists.values()).map(|list| &**list)
     }
 
-    /// A tenant's runs of each content but those of stored series. No list is empty.
-    pub(crate) fn runs_of_groups<'a>(
+    /// A tenant's runs, as one list for each content, except for stored series and their index. No
+    /// list is empty.
+    pub(crate) fn group_runs<'a>(
         &'a self,
         tenant: &Tenant,
     ) -> impl Iterator<Item = &'a [Run]> + use<'a> {
-        self.lists(tenant).filter(|list| !list.content().is_of_series()).map(RunList::all)
+        self.lists(tenant).filter(|list| !list.content().is_for_stored_series()).map(RunList::all)
     }
 
     fn list(&self, tenant: &Tenant, content: Content) -> Option<&RunList> {
@@ -152,31 +172,32 @@ impl Catalogue {
             .collect()
     }
 
-    /// The sums of the day in which a run lies, if there are any for its content.
+    /// The run with the daily sums for the day in which `run` lies, if there is one for its
+    /// content.
     pub(crate) fn day_sums(&self, tenant: &Tenant, run: &Run) -> Option<&Run> {
         self.runs_in(tenant, run.content.day_sums()?, run.period()).first()
     }
 
     /// The parts of the index for a range of days.
-    pub(crate) fn parts_of(
+    pub(crate) fn index_parts(
         &self,
         tenant: &Tenant,
         kind: SeriesKind,
         days: &RangeInclusive<Day>,
     ) -> &[Run] {
-        self.runs_in(tenant, Content::Index(kind), range_of(days))
+        self.runs_in(tenant, Content::Index(kind), time_range(days))
     }
 
-    /// As few parts of the index as cover a range of days: for a whole month of aggregates, the
-    /// month's index takes the place of those that it was made of.
-    pub(crate) fn fewest_parts_of(
+    /// The fewest index parts that cover a range of days. For a whole month of aggregates, the
+    /// month's index takes the place of the parts that it was made from.
+    pub(crate) fn fewest_index_parts(
         &self,
         tenant: &Tenant,
         kind: SeriesKind,
         days: &RangeInclusive<Day>,
     ) -> Vec<&Run> {
-        let mut parts = Vec::from_iter(self.parts_of(tenant, kind, days));
-        let range = range_of(days);
+        let mut parts: Vec<_> = self.index_parts(tenant, kind, days).iter().collect();
+        let range = time_range(days);
         for month in self.runs_in(tenant, Content::MonthIndex(kind), range) {
             let period = month.period();
             if !month.content.is_copy() {
@@ -198,10 +219,10 @@ impl Catalogue {
         tenant: &Tenant,
         range: TimeRange,
     ) -> impl Iterator<Item = &Run> {
-        let is_of_label_sets = |runs: &&[Run]| {
+        let has_label_sets = |runs: &&[Run]| {
             matches!(runs[0].content, Content::Deltas { kind: SeriesKind::Groups, .. })
         };
-        let lists = self.runs_of_groups(tenant).filter(is_of_label_sets);
+        let lists = self.group_runs(tenant).filter(has_label_sets);
         let runs = lists.flat_map(move |runs| overlapping(runs, range));
         runs.filter(move |run| !run.extent().intersection(range).is_empty())
     }
@@ -216,14 +237,14 @@ impl Catalogue {
     ) -> u64 {
         let added = self.label_set_runs(tenant, range).map(|run| run.last_checkpoint);
         let deleted = deletes
-            .of_groups(tenant)
+            .for_groups(tenant)
             .filter(|tombstone| !tombstone.delete.range.intersection(range).is_empty())
             .map(|tombstone| tombstone.commit.unwrap_or(u64::MAX));
         added.chain(deleted).max().unwrap_or_default()
     }
 
     /// The last checkpoint that wrote a part of the tenant's index.
-    pub(crate) fn last_part_of(&self, tenant: &Tenant) -> u64 {
+    pub(crate) fn last_index_checkpoint(&self, tenant: &Tenant) -> u64 {
         self.day_parts(tenant).map(|part| part.last_checkpoint).max().unwrap_or_default()
     }
 
@@ -243,6 +264,6 @@ impl Catalogue {
     }
 }
 
-fn range_of(days: &RangeInclusive<Day>) -> TimeRange {
+fn time_range(days: &RangeInclusive<Day>) -> TimeRange {
     TimeRange { from_ms: days.start().range().from_ms, to_ms: days.end().range().to_ms }
 }

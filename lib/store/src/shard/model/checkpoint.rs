@@ -18,7 +18,7 @@ pub(crate) struct CheckpointInput {
     pub(crate) head: Head,
     /// The producers that have changed. `None`: the producer has been removed.
     pub(crate) producers: Vec<(ProducerId, Option<ProducerState>)>,
-    /// What remains of removed producers. `None`: none have been removed.
+    /// The summary of the producers that have been removed. `None` if it has not changed.
     pub(crate) expired_producers: Option<ExpiredProducers>,
     pub(crate) evaluator_epoch: Option<u64>,
     /// The retention cutoffs that have changed.
@@ -26,9 +26,9 @@ pub(crate) struct CheckpointInput {
     pub(crate) all_cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) ingested: IngestedSamples,
-    /// Number of log entries that the checkpoint contains, and the leader that proposed the last
-    /// one.
+    /// The number of log entries that the checkpoint contains.
     pub(crate) applied: u64,
+    /// The leader that proposed the last of those entries.
     pub(crate) leader: Leader,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct CheckpointInput {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WrittenCheckpoint {
     pub(crate) row: CheckpointRow,
-    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an
-    /// earlier one hides.
+    /// The log entry of the last tombstone that compaction has purged. The rows no longer contain
+    /// data that this tombstone or an earlier one hides.
     pub(crate) cleared: u64,
 }

@@ -15,25 +15,29 @@ use crate::family::DAY_MS;
 use crate::run::{Content, SeriesKind};
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::head::TenantBatch;
-use crate::shard::model::view::Layouts;
+use crate::shard::model::layouts::Layouts;
 
-/// A batch is late if one of its windows ended this long before the shard received it.
+/// The delay from which a batch counts as late: one of its windows ended more than this long before
+/// the shard received it.
 pub const LATE_BATCH_MS: i64 = 2 * 60_000;
 
+/// The summaries of all tenants of a shard, which its views share.
 #[derive(Default)]
 pub(crate) struct Contents(Mutex<HashMap<Tenant, TenantContent>>);
 
+/// A summary of the kinds of data that one tenant has in a shard.
 #[derive(Clone, Copy, Debug)]
 pub struct TenantContent {
-    /// Whether it has deltas of spans or of OTLP metrics.
+    /// Whether the tenant has deltas of spans or of OTLP metrics.
     pub has_groups: bool,
     pub has_otlp_counters: bool,
-    /// A service has its aggregates in only one of the shards that have its label sets.
+    /// Whether the tenant has aggregates in this shard. A service has its aggregates in only one of
+    /// the shards that have its label sets.
     pub(crate) has_aggregates: bool,
     /// The metrics of the stored series that have samples after `metrics_from_ms`.
     pub(crate) metrics: NameFilter,
     pub(crate) metrics_from_ms: i64,
-    /// Whether `metrics` still lacks those that were on disk when the shard was opened.
+    /// True while `metrics` still lacks the metrics that were on disk when the shard was opened.
     pub(crate) lacks_old_metrics: bool,
     /// The last log entry with a late batch or a delete. It is 0 if there was none since the shard
     /// was opened.
@@ -47,12 +51,12 @@ pub struct NameFilter(u128);
 impl Contents {
     /// The summary of a shard that has just been opened.
     pub(crate) fn new(catalogue: &Catalogue, layouts: &Layouts) -> Self {
-        let mut all = HashMap::<Tenant, TenantContent>::new();
+        let mut by_tenant = HashMap::<Tenant, TenantContent>::new();
         for (tenant, _) in layouts.keys() {
-            all.entry(tenant.clone()).or_default().has_groups = true;
+            by_tenant.entry(tenant.clone()).or_default().has_groups = true;
         }
         for tenant in catalogue.tenants() {
-            let content = all.entry(tenant.clone()).or_default();
+            let content = by_tenant.entry(tenant.clone()).or_default();
             let groups = catalogue.runs(tenant, Content::Index(SeriesKind::Groups));
             content.has_otlp_counters = groups.iter().any(|part| part.has_otlp_counters);
             content.has_aggregates = [Content::Index, Content::MonthIndex]
@@ -63,15 +67,16 @@ impl Contents {
                 content.lacks_old_metrics = true;
             }
         }
-        Contents(Mutex::new(all))
+        Contents(Mutex::new(by_tenant))
     }
 
-    /// `None` if the tenant has nothing in the shard.
+    /// Returns the summary of a tenant, or `None` if it has nothing in the shard.
     pub(crate) fn get(&self, tenant: &Tenant) -> Option<TenantContent> {
         self.0.lock().get(tenant).copied()
     }
 
-    /// Adds a batch. Whatever is not in its pending index has been in an earlier one, or was on disk.
+    /// Adds a batch to the tenant's summary. Only the batch's pending index entries are examined,
+    /// since its other groups and series were in an earlier batch, or on disk.
     pub(crate) fn add(&self, tenant: &Tenant, batch: &TenantBatch) {
         let mut has_otlp_counters = false;
         let mut has_aggregates = false;
@@ -81,8 +86,8 @@ impl Contents {
                 has_aggregates |= id.is_aggregate();
             }
         }
-        let mut all = self.0.lock();
-        let content = all.entry(tenant.clone()).or_default();
+        let mut by_tenant = self.0.lock();
+        let content = by_tenant.entry(tenant.clone()).or_default();
         content.has_groups |= !batch.layouts.is_empty();
         content.has_otlp_counters |= has_otlp_counters;
         content.has_aggregates |= has_aggregates;
@@ -94,8 +99,8 @@ impl Contents {
     }
 
     pub(crate) fn add_old_metrics(&self, tenant: &Tenant, metrics: NameFilter) -> TenantContent {
-        let mut all = self.0.lock();
-        let content = all.entry(tenant.clone()).or_default();
+        let mut by_tenant = self.0.lock();
+        let content = by_tenant.entry(tenant.clone()).or_default();
         content.metrics.add(metrics);
         content.lacks_old_metrics = false;
         *content

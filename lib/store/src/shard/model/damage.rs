@@ -6,7 +6,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tributary_disk::{DiskError, ErrorKind};
 
-/// Shared by the shard's task, its writer and the views of queries.
+/// A slot for the first error that reported damaged data in a shard. The shard's task, its writer
+/// and the views of queries share it.
 #[derive(Clone)]
 pub(crate) struct Damage(Arc<watch::Sender<Option<DiskError>>>);
 

@@ -10,10 +10,10 @@ use crate::family::{self, Damaged, after_prefix};
 use crate::run::{Chunk, Slice};
 use crate::shard::model::read_counters::ReadCounts;
 
-/// The most chunks that [`EntryReader::pages`] lets one page have.
+/// The maximum number of chunks that one page of [`EntryReader::pages`] may load.
 const PAGE_CHUNKS: usize = 2048;
 
-/// The runs in a snapshot of a shard's database.
+/// A reader of the entries of runs, in a snapshot of a shard's database.
 #[derive(Clone, Copy)]
 pub(crate) struct EntryReader<'a> {
     pub(crate) snapshot: &'a dyn Snapshot,
@@ -24,8 +24,9 @@ pub(crate) struct EntryReader<'a> {
 /// An entry that was asked for by its id.
 #[derive(Clone, Debug)]
 pub(crate) struct FoundEntry {
-    /// The positions of its id and of its slice among those that were asked for.
+    /// The position of the entry's id among the ids that were asked for.
     pub(crate) series: usize,
+    /// The position of the entry's slice among the slices that were asked for.
     pub(crate) slice: usize,
     pub(crate) value: Bytes,
 }
@@ -33,10 +34,27 @@ pub(crate) struct FoundEntry {
 /// All entries of some slices in a range of ids.
 #[derive(Debug, Default)]
 pub(crate) struct EntryPage {
-    /// The id, the position of the slice, and the value, sorted by the first two.
-    pub(crate) entries: Vec<(u128, usize, Bytes)>,
+    /// The entries, sorted by id and then by the position of their slice.
+    pub(crate) entries: Vec<PageEntry>,
     /// The id with which the next page begins. `None` after the last page.
     pub(crate) next_id: Option<u128>,
+}
+
+/// An entry in an [`EntryPage`].
+#[derive(Debug)]
+pub(crate) struct PageEntry {
+    pub(crate) id: u128,
+    /// The position of the entry's slice among the slices that were read.
+    pub(crate) slice: usize,
+    pub(crate) value: Bytes,
+}
+
+/// A part of a large read that one call of [`EntryReader::find`] can handle.
+pub(crate) struct ReadPage<'p, 's> {
+    /// The position of the first of `ids` among all ids of the read.
+    pub(crate) first: usize,
+    pub(crate) ids: &'p [u128],
+    pub(crate) slices: &'p [Slice<'s>],
 }
 
 impl EntryReader<'_> {
@@ -48,21 +66,21 @@ impl EntryReader<'_> {
         ids: &[u128],
         counts: &mut ReadCounts,
     ) -> tributary_disk::Result<Vec<FoundEntry>> {
-        let mut wanted = Vec::from_iter(ids.iter().copied().zip(0..));
+        let mut wanted: Vec<_> = ids.iter().copied().zip(0..).collect();
         wanted.sort_unstable();
-        let sorted_ids = Arc::from_iter(wanted.iter().map(|(id, _)| *id));
+        let sorted_ids: Arc<[u128]> = wanted.iter().map(|(id, _)| *id).collect();
         let mut found = Vec::new();
         for family in [family::ARCHIVE, family::RECENT] {
             let is_wanted = |(_, slice): &(usize, &Slice<'_>)| {
                 slice.run.rows().family() == family && slice.run.may_have(&sorted_ids, |id| *id)
             };
-            let of_family = Vec::from_iter(slices.iter().enumerate().filter(is_wanted));
-            if of_family.is_empty() {
+            let family_slices: Vec<_> = slices.iter().enumerate().filter(is_wanted).collect();
+            if family_slices.is_empty() {
                 continue;
             }
-            let prefixes = of_family.iter().map(|(_, slice)| slice.prefix().done()).collect();
+            let prefixes = family_slices.iter().map(|(_, slice)| slice.prefix().done()).collect();
             let rows = self.snapshot.covering(family, prefixes, Arc::clone(&sorted_ids)).await?;
-            for ((slice, _), rows) in of_family.into_iter().zip(rows) {
+            for ((slice, _), rows) in family_slices.into_iter().zip(rows) {
                 let mut left = wanted.as_slice();
                 for (key, value) in &rows {
                     counts.rows += 1;
@@ -76,14 +94,18 @@ impl EntryReader<'_> {
         Ok(found)
     }
 
-    /// Divides a read into calls of [`find`](Self::find) with a limited size, even if each entry is
-    /// in another chunk. Each has the position of its first id, its ids, and its slices.
+    /// Divides a read into pages, which are calls of [`find`](Self::find) with a limited size, even
+    /// if each entry is in another chunk.
     pub(crate) fn pages<'p, 's>(
         slices: &'p [Slice<'s>],
         ids: &'p [u128],
-    ) -> impl Iterator<Item = (usize, &'p [u128], &'p [Slice<'s>])> {
+    ) -> impl Iterator<Item = ReadPage<'p, 's>> {
         (0..).step_by(PAGE_CHUNKS).zip(ids.chunks(PAGE_CHUNKS)).flat_map(move |(first, ids)| {
-            slices.chunks(PAGE_CHUNKS / ids.len()).map(move |slices| (first, ids, slices))
+            slices.chunks(PAGE_CHUNKS / ids.len()).map(move |slices| ReadPage {
+                first,
+                ids,
+                slices,
+            })
         })
     }
 
@@ -94,7 +116,8 @@ impl EntryReader<'_> {
         ids: &[u128],
     ) -> tributary_disk::Result<Vec<bool>> {
         let mut is_found = vec![false; ids.len()];
-        for (first, ids, slices) in Vec::from_iter(EntryReader::pages(slices, ids)) {
+        let pages: Vec<_> = EntryReader::pages(slices, ids).collect();
+        for ReadPage { first, ids, slices } in pages {
             for entry in self.find(slices, ids, &mut ReadCounts::default()).await? {
                 is_found[first + entry.series] = true;
             }
@@ -102,7 +125,8 @@ impl EntryReader<'_> {
         Ok(is_found)
     }
 
-    /// Returns the entries of all slices from an id on, as far as `chunks` chunks of each reach.
+    /// Returns one page of the entries of all slices, starting at `first_id`. It loads at most
+    /// `chunks` chunks of each slice, and ends at the last id up to which all slices were read.
     pub(crate) async fn page(
         self,
         slices: &[Slice<'_>],
@@ -122,14 +146,14 @@ impl EntryReader<'_> {
                     .map_err(|damage| self.damaged(family, &row.0, damage))?;
             }
             if rows.len() == chunks
-                && let Some((id, ..)) = entries[before..].last()
+                && let Some(last) = entries[before..].last()
             {
-                last_id = last_id.min(*id);
+                last_id = last_id.min(last.id);
             }
         }
-        entries.retain(|(id, ..)| *id <= last_id);
-        // This sort is stable, and fast for input that consists of sorted runs.
-        entries.sort_by_key(|(id, ..)| *id);
+        entries.retain(|entry| entry.id <= last_id);
+        // This sort is stable, and fast for input that consists of sorted sequences.
+        entries.sort_by_key(|entry| entry.id);
         Ok(EntryPage { entries, next_id: last_id.checked_add(1) })
     }
 
@@ -144,7 +168,8 @@ impl EntryReader<'_> {
     }
 }
 
-/// Moves those ids out of `wanted` that a chunk covers, and adds the entries that it has for them.
+/// Removes the ids that a chunk covers from the front of `wanted`, and adds the chunk's entries for
+/// them to `found`.
 fn take_entries(
     value: &Bytes,
     slice: usize,
@@ -172,11 +197,15 @@ fn add_entries(
     (_, value): &KeyValue,
     slice: usize,
     first_id: u128,
-    entries: &mut Vec<(u128, usize, Bytes)>,
+    entries: &mut Vec<PageEntry>,
 ) -> Result<(), Damaged> {
     let chunk = Chunk::open(value)?;
     for at in chunk.first_from(first_id)..chunk.len() {
-        entries.push((chunk.id(at), slice, value.slice_ref(chunk.entry(at)?)));
+        entries.push(PageEntry {
+            id: chunk.id(at),
+            slice,
+            value: value.slice_ref(chunk.entry(at)?),
+        });
     }
     Ok(())
 }

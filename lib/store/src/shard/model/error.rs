@@ -24,7 +24,7 @@ pub(crate) enum ShardError {
     Replaced,
     #[error("a row or a log entry is damaged: {0}")]
     Damaged(#[from] Damaged),
-    /// A bug. What the shard holds in memory may be half changed.
+    /// A panic or another bug. The shard's state in memory may be half changed.
     #[error("{reason}; please report this bug")]
     Bug {
         /// The entry that was being applied, if any.
@@ -47,7 +47,7 @@ impl ShardError {
         self.damage("").is_some()
     }
 
-    /// The damage that this error reports, if any. `dir`: the shard's folder.
+    /// Returns the damage that this error reports, if any. `dir` is the shard's folder.
     pub(crate) fn damage(&self, dir: &str) -> Option<DiskError> {
         match self {
             ShardError::Disk(error) if error.kind == ErrorKind::Corrupt => Some(error.clone()),

@@ -18,12 +18,13 @@ use crate::shard::model::kept_listing::KeptListing;
 /// The memory of an entry besides its content, such as its slot in the cache.
 const ENTRY_BYTES: usize = 192;
 
-/// A decoded directory takes up to this many times the size of its row.
+/// The estimated memory of a decoded directory, as a multiple of the size of its row.
 const DECODED_FACTOR: usize = 4;
 
 pub(crate) struct IndexCache {
     entries: Mutex<Cache<CacheKey, Entry, EntryBytes>>,
-    /// These are small, and making them again would read a row for each day.
+    /// The known fields of each tenant. They are never evicted: they are small, and finding them
+    /// again would read a row for each day.
     fields: Mutex<BTreeMap<Tenant, KnownFields>>,
     metrics: Arc<StoreMetrics>,
 }
@@ -41,7 +42,7 @@ pub(crate) enum CacheKey {
         run: u64,
         row: u32,
     },
-    /// The hash of a request.
+    /// A listing, by the hash of its request.
     Listing(u64),
 }
 

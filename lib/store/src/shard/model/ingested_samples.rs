@@ -22,9 +22,10 @@ pub(crate) type IngestedSamples = RedBlackTreeMapSync<(Tenant, i64), u64>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SamplesByDay(BTreeMap<Day, u64>);
 
-/// The number of samples that one window of a group counts as. The times of model calls count as
-/// one, since a replica of release 0.1.0 takes them for sums, and all replicas have to agree.
-pub(crate) fn samples_of(family: &Family, layout: &Layout) -> u64 {
+/// The number of samples that one window of a group counts as. A window with the times of model
+/// calls counts as one, since a replica of release 0.1.0 treats these as sums, and all replicas
+/// have to agree.
+pub(crate) fn samples_per_window(family: &Family, layout: &Layout) -> u64 {
     if family.is_aggregate() {
         0
     } else if family.has_kind_and_status() {
@@ -40,7 +41,9 @@ impl SamplesByDay {
     }
 
     pub(crate) fn merge(&mut self, other: &SamplesByDay) {
-        other.0.iter().for_each(|(day, samples)| self.add(*day, *samples));
+        for (day, samples) in &other.0 {
+            self.add(*day, *samples);
+        }
     }
 
     pub(crate) fn days(&self) -> impl ExactSizeIterator<Item = Day> {
@@ -60,8 +63,9 @@ impl SamplesByDay {
 /// Removes a tenant's months that ended by `until_ms`.
 pub(crate) fn remove_counts_until(ingested: &mut IngestedSamples, tenant: &Tenant, until_ms: i64) {
     let months = ingested.range(months_from(tenant, i64::MIN)).map(|(key, _)| key.clone());
-    let ended = months.filter(|(_, month_ms)| TimePartition::Month.end(*month_ms) <= until_ms);
-    for key in Vec::from_iter(ended) {
+    let ended: Vec<_> =
+        months.filter(|(_, month_ms)| TimePartition::Month.end(*month_ms) <= until_ms).collect();
+    for key in ended {
         ingested.remove_mut(&key);
     }
 }

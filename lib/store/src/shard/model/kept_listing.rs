@@ -10,6 +10,8 @@ use crate::listing::Listing;
 /// The memory of a text besides its bytes.
 const TEXT_BYTES: usize = 64;
 
+/// A cached listing of label names or values, with the position up to which it has read each
+/// shard's index.
 pub(crate) struct KeptListing {
     /// Everything that determines the listing, except for its days.
     pub(crate) request: String,
@@ -17,37 +19,40 @@ pub(crate) struct KeptListing {
     pub(crate) shards: Vec<ListedShard>,
 }
 
-/// How much of a shard's index a listing has.
+/// The part of one shard's index that a cached listing covers.
 pub(crate) struct ListedShard {
-    /// The shard's folder. It is another allocation once the shard has been opened again, or its
-    /// data has been replaced. A strong reference would keep a replaced folder from being removed.
+    /// The shard's folder, whose pointer identifies the open shard. It is another allocation once
+    /// the shard has been opened again, or its data has been replaced. A strong reference would
+    /// keep a replaced folder from being removed.
     pub(crate) dir: Weak<str>,
     pub(crate) days: RangeInclusive<Day>,
     pub(crate) position: IndexPosition,
 }
 
-/// The default is before all entries of an index.
+/// A position in the history of a shard's index. The default lies before all entries.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct IndexPosition {
-    /// The last checkpoint that has written one of the parts.
+    /// The last checkpoint that has written one of the index parts.
     pub(crate) checkpoint: u64,
     /// The number of log entries that were applied to the head.
     pub(crate) applied: u64,
 }
 
 impl KeptListing {
-    /// Whether it is the listing of this request, for the same days of the same shards.
+    /// Whether this is the listing of `request`, for the same days of the same shards.
     pub(crate) fn is_for(&self, request: &str, shards: &[ListedShard]) -> bool {
-        let is_same = |(own, other): (&ListedShard, &ListedShard)| {
-            own.dir.ptr_eq(&other.dir) && own.days == other.days
-        };
         self.request == request
             && self.shards.len() == shards.len()
-            && self.shards.iter().zip(shards).all(is_same)
+            && self
+                .shards
+                .iter()
+                .zip(shards)
+                .all(|(own, other)| own.dir.ptr_eq(&other.dir) && own.days == other.days)
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        let of_texts: usize = self.listing.texts().iter().map(|text| TEXT_BYTES + text.len()).sum();
-        self.request.len() + of_texts + size_of_val(&self.shards[..])
+        let text_bytes: usize =
+            self.listing.texts().iter().map(|text| TEXT_BYTES + text.len()).sum();
+        self.request.len() + text_bytes + size_of_val(&self.shards[..])
     }
 }

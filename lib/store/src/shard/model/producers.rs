@@ -20,17 +20,17 @@ use tributary_proto::{Ack, BootId, Digest, EdgeId, ProducerId, ProducerMessage, 
 
 use crate::family::commit::{DIGESTS_KEPT, ExpiredProducers, ProducerState};
 
-/// The most open producers of one edge that are listed at a time.
+/// The maximum number of open producers of one edge that are listed at a time.
 const MAX_LISTED: usize = 64;
 
-/// Each published view has its own version. The maps share their nodes with earlier versions, so a
-/// change copies only the path to one producer.
+/// A shard's state of all its producers. Each published view has its own version. The maps share
+/// their nodes with earlier versions, so a change copies only the path to one producer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Producers {
     live: RedBlackTreeMapSync<ProducerId, ProducerState>,
-    /// The watermarks of `live`, once a query has asked for them.
+    /// The watermarks of `live`, cached when a query first asks for them.
     watermarks: OnceLock<Arc<[(ProducerId, i64)]>>,
-    /// Each restart of an edge adds one.
+    /// The closed and the suspended producers. Each restart of an edge adds one.
     closed: RedBlackTreeMapSync<ProducerId, ProducerState>,
     pub(crate) expired: ExpiredProducers,
     /// The epoch of the newest evaluator of rules. The writes of earlier ones are rejected.
@@ -42,13 +42,14 @@ pub(crate) struct Producers {
 pub(crate) enum Decision {
     /// The message is applied, and this is the producer's state afterwards.
     Apply(ProducerState),
+    /// The message changes nothing, and gets this response.
     Ack(Ack),
 }
 
 /// The time up to which a shard has all data, and the producers that determine it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Completeness {
-    /// `None` if the shard has no watermark of any producer.
+    /// The completeness time. `None` if the shard has no watermark of any producer.
     pub complete_to_ms: Option<i64>,
     /// Each live producer's watermark.
     pub live: Arc<[(ProducerId, i64)]>,
@@ -70,8 +71,8 @@ impl Producers {
             self.remove(producer);
         }
         self.watermarks.take();
-        let all = if state.closed { &mut self.closed } else { &mut self.live };
-        all.insert_mut(producer, state);
+        let producers = if state.closed { &mut self.closed } else { &mut self.live };
+        producers.insert_mut(producer, state);
     }
 
     pub(crate) fn remove(&mut self, producer: ProducerId) {
@@ -91,10 +92,10 @@ impl Producers {
 
     pub(crate) fn for_edge(&self, edge: EdgeId) -> EdgeProducers {
         let with_boot = |byte| ProducerId { edge, boot: BootId([byte; 8]) };
-        let all = with_boot(0)..=with_boot(u8::MAX);
+        let boots = with_boot(0)..=with_boot(u8::MAX);
         let mut listed = EdgeProducers::default();
-        for (producer, state) in self.live.range(all.clone()).chain(self.closed.range(all)) {
-            let watermark_ms = Some(state.watermark_ms).filter(|time_ms| *time_ms > i64::MIN);
+        for (producer, state) in self.live.range(boots.clone()).chain(self.closed.range(boots)) {
+            let watermark_ms = (state.watermark_ms > i64::MIN).then_some(state.watermark_ms);
             if state.closed && !state.is_suspended {
                 listed.closed_to_ms = listed.closed_to_ms.max(watermark_ms);
             } else if listed.open.len() < MAX_LISTED {
@@ -120,7 +121,8 @@ impl Producers {
     }
 }
 
-/// `known`: the producer's state, if the shard has one.
+/// Decides whether a producer's message is applied, or only acknowledged. `known` is the producer's
+/// state, if the shard has one.
 pub(crate) fn decide(known: Option<&ProducerState>, message: &ProducerMessage) -> Decision {
     let fresh = ProducerState { watermark_ms: i64::MIN, ..ProducerState::default() };
     let state = known.unwrap_or(&fresh);
@@ -282,7 +284,10 @@ mod tests {
         assert!(published.closed.ptr_eq(&producers.closed));
         // A suspended producer becomes live again.
         producers.insert(producer(1), ProducerState::default());
-        assert_eq!([&published, &producers].map(|all| all.completeness().live.len()), [0, 2]);
+        assert_eq!(
+            [&published, &producers].map(|version| version.completeness().live.len()),
+            [0, 2]
+        );
         assert_eq!(producers.iter().count(), 2);
     }
 

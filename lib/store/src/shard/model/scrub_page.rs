@@ -17,11 +17,12 @@ impl Default for ScrubCursor {
     }
 }
 
-/// Stands for the shard's log, as if it were one more family.
+/// The column family id that stands for the shard's log in a cursor, as if the log were one more
+/// family.
 const LOG: ColumnFamilyId = family::NAMES.len();
 
 impl ScrubCursor {
-    pub(crate) fn is_of_log(&self) -> bool {
+    pub(crate) fn is_in_log(&self) -> bool {
         self.family >= LOG
     }
 }
@@ -31,6 +32,7 @@ impl ScrubCursor {
 pub(crate) struct ScrubPage {
     /// Number of rows that were read.
     pub(crate) rows: u64,
-    /// `None`: the whole shard has been read. Its log comes last.
+    /// Where the next page begins. `None` once the whole shard has been read, including its log,
+    /// which comes last.
     pub(crate) next: Option<ScrubCursor>,
 }

@@ -76,16 +76,18 @@ impl TombstoneSet {
         });
     }
 
-    /// Removes the tombstones of expired series up to entry `cleared`: no run contains their data
-    /// any more.
+    /// Removes the tombstones of expired series up to the log entry `cleared`, whose data no run
+    /// contains any more.
     pub(crate) fn remove_cleared(&mut self, cleared: u64) {
         self.retain(|tombstone| !tombstone.is_done(cleared));
     }
 
     fn retain(&mut self, stays: impl Fn(&Tombstone) -> bool) {
         if !self.all.iter().all(&stays) {
-            let all = std::mem::take(self).all;
-            all.into_iter().filter(stays).for_each(|tombstone| self.push(tombstone));
+            let before = std::mem::take(self).all;
+            for tombstone in before.into_iter().filter(stays) {
+                self.push(tombstone);
+            }
         }
     }
 
@@ -103,31 +105,43 @@ impl TombstoneSet {
         }
     }
 
-    /// Whether a delete was applied after the first `first` entries and within the first `second`.
+    /// Whether a delete lies between two batches: it was applied after entry `first`, and no later
+    /// than entry `second`.
     pub(crate) fn separates(&self, first: u64, second: u64) -> bool {
         self.all.iter().rev().any(|tombstone| first < tombstone.at && tombstone.at <= second)
     }
 
     /// The deletes that clients have requested, and that match a group of a tenant.
-    pub(crate) fn of_groups(&self, tenant: &Tenant) -> impl Iterator<Item = &Tombstone> {
+    pub(crate) fn for_groups(&self, tenant: &Tenant) -> impl Iterator<Item = &Tombstone> {
         let matching = self.matching.iter().map(|index| &self.all[*index]);
         let requested = matching.filter(|tombstone| !tombstone.is_expired_series);
-        requested.filter(move |one| one.delete.tenant == *tenant && !one.delete.groups.is_empty())
+        requested.filter(move |tombstone| {
+            tombstone.delete.tenant == *tenant && !tombstone.delete.groups.is_empty()
+        })
     }
 
     /// The ranges in which windows of any group of a tenant were deleted.
-    pub(crate) fn ranges_of_groups(&self, tenant: &Tenant) -> Vec<TimeRange> {
-        self.of_groups(tenant).map(|tombstone| tombstone.delete.range).collect()
+    pub(crate) fn deleted_group_ranges(&self, tenant: &Tenant) -> Vec<TimeRange> {
+        self.for_groups(tenant).map(|tombstone| tombstone.delete.range).collect()
     }
 
-    pub(crate) fn of(&self, tenant: &Tenant, series_ref: SeriesRef) -> SeriesTombstones<'_> {
-        let matching = self.matching.iter().map(|index| &self.all[*index]);
-        let of_tenant = matching.filter(|tombstone| tombstone.delete.tenant == *tenant);
-        let tombstones = of_tenant.filter(|tombstone| match series_ref {
-            SeriesRef::Group(id) => tombstone.delete.groups.binary_search(&id).is_ok(),
-            SeriesRef::Series(id) => tombstone.delete.series.binary_search(&id).is_ok(),
-        });
-        SeriesTombstones { tombstones: tombstones.collect() }
+    /// The deletes that match one group or series of a tenant.
+    pub(crate) fn for_series(
+        &self,
+        tenant: &Tenant,
+        series_ref: SeriesRef,
+    ) -> SeriesTombstones<'_> {
+        let tombstones = self
+            .matching
+            .iter()
+            .map(|index| &self.all[*index])
+            .filter(|tombstone| tombstone.delete.tenant == *tenant)
+            .filter(|tombstone| match series_ref {
+                SeriesRef::Group(id) => tombstone.delete.groups.binary_search(&id).is_ok(),
+                SeriesRef::Series(id) => tombstone.delete.series.binary_search(&id).is_ok(),
+            })
+            .collect();
+        SeriesTombstones { tombstones }
     }
 }
 
@@ -141,12 +155,12 @@ impl SeriesTombstones<'_> {
         deletes.map(|tombstone| tombstone.delete.range)
     }
 
-    /// Whether any of them may hide data of that version in this range.
+    /// Whether any of these deletes may hide data of this version in this range.
     pub(crate) fn affect(&self, version: WriteVersion, range: TimeRange) -> bool {
         self.tombstones.iter().any(|tombstone| tombstone.affects(version, range))
     }
 
-    /// Whether the series has expired or was erased since it had the data in a run.
+    /// Whether the series has expired or was erased after its data was written to `run`.
     pub(crate) fn have_expired(&self, run: &Run) -> bool {
         let mut expired = self.tombstones.iter().filter(|tombstone| tombstone.erases());
         expired.any(|tombstone| tombstone.affects(WriteVersion::Run(run.version), run.period()))
@@ -154,8 +168,11 @@ impl SeriesTombstones<'_> {
 
     /// Hides the deleted windows of a block.
     pub(crate) fn hide(&self, version: WriteVersion, block: &mut Block) {
-        let hiding = self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version));
-        hiding.for_each(|tombstone| tombstone.hide(block));
+        for tombstone in &self.tombstones {
+            if tombstone.applies_to(version) {
+                tombstone.hide(block);
+            }
+        }
     }
 
     /// The samples that are not deleted.
@@ -189,7 +206,7 @@ impl Tombstone {
         }
     }
 
-    /// Whether counters no longer include the data.
+    /// Whether the delete also takes its data out of the counters.
     fn erases(&self) -> bool {
         self.is_expired_series || self.delete.id.erases()
     }
@@ -198,7 +215,7 @@ impl Tombstone {
         self.applies_to(version) && !self.delete.range.intersection(range).is_empty()
     }
 
-    /// Whether a run of its tenant may still have data that it hides.
+    /// Whether a run of the delete's tenant may still have data that the delete hides.
     pub(crate) fn may_affect(&self, run: &Run) -> bool {
         let DeleteCommand { groups, series, .. } = &*self.delete;
         let may_have_ids = match run.content {
@@ -206,13 +223,14 @@ impl Tombstone {
             Content::Deltas { .. } | Content::Exemplars => run.may_have(groups, |id| id.0),
             // A group is never read from the sums of a day in which it has deletes.
             Content::Index(_) | Content::MonthIndex(_) | Content::DaySums(_) => false,
-            // These are dropped, and made again.
+            // Operation sums that a delete affects are dropped, and made again.
             Content::OperationSums { .. } => false,
         };
         may_have_ids && self.affects(WriteVersion::Run(run.version), run.period())
     }
 
-    /// The ids whose data it hides in such a run.
+    /// The ids whose data the delete hides in `run`: those of its series if the run has samples,
+    /// and otherwise those of its groups.
     pub(crate) fn ids_in(&self, run: &Run) -> Vec<u128> {
         match run.content {
             Content::Samples => self.delete.series.iter().map(|id| id.0).collect(),

@@ -22,14 +22,13 @@ use crate::shard::model::entries::{EntryReader, FoundEntry};
 use crate::shard::model::head::Head;
 use crate::shard::model::index_cache::IndexCache;
 use crate::shard::model::ingested_samples::{IngestedSamples, months_from};
+use crate::shard::model::layouts::Layouts;
 use crate::shard::model::producers::{Completeness, Producers};
 use crate::shard::model::read_counters::{ReadCounters, ReadCounts};
 use crate::shard::model::tombstones::TombstoneSet;
 
-pub(crate) type Layouts = BTreeMap<(Tenant, LayoutId), Arc<Layout>>;
-
-/// A shard at one point of its log, with the limits of its reader. Every query takes one of
-/// each shard, so a clone shares the data.
+/// A snapshot of a shard at one point of its log, together with the memory budget and the counters
+/// of its reader. Every query takes a view of each shard, so a clone shares the data.
 #[derive(Clone)]
 pub struct View {
     data: Arc<ViewData>,
@@ -65,8 +64,8 @@ pub struct ViewData {
     pub(crate) damage: Damage,
 }
 
-/// Gets the number of bytes whenever a read has loaded labels or samples. An error is the reason
-/// why the read has to end.
+/// A callback that enforces the memory limit of a query. It gets the number of bytes whenever a
+/// read has loaded labels or samples. If it returns an error, the read ends with that reason.
 pub type ReadBudget = Arc<dyn Fn(usize) -> Result<(), String> + Send + Sync>;
 
 impl Deref for View {
@@ -82,7 +81,7 @@ impl View {
         View { data: Arc::new(data), budget: None, counters: None }
     }
 
-    /// Copies the data first if another view shares it.
+    /// Returns the data for a change. It is copied first if another view shares it.
     pub(crate) fn data_mut(&mut self) -> &mut ViewData {
         Arc::make_mut(&mut self.data)
     }
@@ -98,8 +97,8 @@ impl View {
     }
 
     pub(crate) fn charge(&self, bytes: usize) -> tributary_disk::Result<()> {
-        let charged = self.budget.as_ref().map_or(Ok(()), |budget| budget(bytes));
-        charged
+        let Some(budget) = &self.budget else { return Ok(()) };
+        budget(bytes)
             .map_err(|reason| DiskError::new(ErrorKind::OverBudget, &*self.dir, "reading", reason))
     }
 
@@ -177,20 +176,21 @@ impl View {
         self.cutoffs.get(tenant).copied().unwrap_or_default()
     }
 
-    /// Whether the tenant's cutoffs are as far as these would move them.
+    /// Whether the tenant's cutoffs have already reached `cutoffs`, so that setting these would
+    /// change nothing.
     pub fn has_cutoffs(&self, tenant: &Tenant, cutoffs: RetentionCutoffs) -> bool {
         self.cutoffs(tenant).moved(cutoffs) == self.cutoffs(tenant)
     }
 
     /// Whether a delete affects the group, so that it may have no visible data left.
     pub fn has_deleted(&self, tenant: &Tenant, group: GroupId) -> bool {
-        self.deletes.of(tenant, SeriesRef::Group(group)).ranges().next().is_some()
+        self.deletes.for_series(tenant, SeriesRef::Group(group)).ranges().next().is_some()
     }
 
     /// All layouts that the tenant's groups have ever used.
     pub fn layouts(&self, tenant: &Tenant) -> impl Iterator<Item = (LayoutId, &Arc<Layout>)> {
-        let of_tenant = (tenant.clone(), LayoutId(0))..=(tenant.clone(), LayoutId(u64::MAX));
-        self.layouts.range(of_tenant).map(|((_, id), layout)| (*id, layout))
+        let tenant_range = (tenant.clone(), LayoutId(0))..=(tenant.clone(), LayoutId(u64::MAX));
+        self.layouts.range(tenant_range).map(|((_, id), layout)| (*id, layout))
     }
 
     /// All layouts of the tenant, each with the time at which a batch with it was last received.
@@ -227,8 +227,8 @@ impl View {
         let head_batches =
             self.head.tenants().into_iter().flat_map(|tenant| self.head.for_tenant(tenant));
         let in_head = head_batches
-            .flat_map(|of_tenant| of_tenant.pending_index.iter().map(|entry| entry.day));
-        let before = written.chain(in_head).filter(|day| *day < Day::of(time_ms));
+            .flat_map(|tenant_batch| tenant_batch.pending_index.iter().map(|entry| entry.day));
+        let before = written.chain(in_head).filter(|day| *day < Day::containing(time_ms));
         before.max().map(|day| day.start_ms() + DAY_MS)
     }
 
@@ -248,10 +248,9 @@ impl View {
         let revisions = months.map(|(&(_, from_ms), &samples)| {
             let to_ms = TimePartition::Month.end(from_ms);
             let deletes = self.deletes.iter().filter(|tombstone| {
-                let of = &tombstone.delete.tenant;
                 let range = tombstone.delete.range;
                 !tombstone.is_expired_series
-                    && of == tenant
+                    && tombstone.delete.tenant == *tenant
                     && range.from_ms < to_ms
                     && from_ms < range.to_ms
             });

@@ -42,15 +42,15 @@ impl View {
         if !self.contents.get(tenant).is_some_and(|content| content.has_aggregates) {
             return Ok(EncodedGroups::default());
         }
-        let of_family =
+        let family_matcher =
             Matcher::new(METRIC_NAME, MatchOp::Equal, family.key()).expect("it is no pattern");
-        let matchers = Vec::from_iter(matchers.iter().copied().chain([&of_family]));
+        let matchers: Vec<_> = matchers.iter().copied().chain([&family_matcher]).collect();
         let wanted = Wanted {
             kind: SeriesKind::Aggregates,
             families: std::slice::from_ref(family),
             service: required_value(&matchers, &naming.service),
         };
-        self.find_by_fields(tenant, (wanted, |_| true), &matchers, naming, range).await
+        self.find_by_fields(tenant, wanted, |_| true, &matchers, naming, range).await
     }
 
     /// The range and the services of each delete that hides aggregates or their members in this
@@ -76,20 +76,20 @@ impl View {
     ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         let selector = MetricSelector::new(matchers, naming);
         let narrows = |matcher: &&Matcher| matcher.name() != METRIC_NAME && !matcher.matches_all();
-        let of_labels = Vec::from_iter(matchers.iter().filter(narrows));
+        let label_matchers: Vec<_> = matchers.iter().filter(narrows).collect();
         let mut aggregates = BTreeMap::new();
         for members in Family::BUILT_IN {
             if let Some(family) = members.aggregate()
                 && !selector.metrics(&members).is_empty()
             {
                 aggregates.extend(
-                    self.find_aggregates(tenant, &family, &of_labels, naming, range).await?,
+                    self.find_aggregates(tenant, &family, &label_matchers, naming, range).await?,
                 );
             }
         }
         aggregates.retain(|_, aggregate| {
-            of_labels.iter().all(|matcher| shares_label(aggregate, matcher.name(), naming))
-                && Matcher::all_match(of_labels.iter().copied(), &naming.labels(aggregate))
+            label_matchers.iter().all(|matcher| shares_label(aggregate, matcher.name(), naming))
+                && Matcher::all_match(label_matchers.iter().copied(), &naming.labels(aggregate))
         });
         Ok(aggregates)
     }

@@ -27,7 +27,7 @@ pub struct Cardinality {
 /// Statistics of one day's groups or series.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// The start of that day. `None`: the tenant has no data.
+    /// The start of the day that the statistics describe. `None` if the tenant has no data.
     pub day_ms: Option<i64>,
     /// Number of groups or series.
     pub count: u64,
@@ -60,29 +60,29 @@ impl View {
     async fn statistics(
         &self,
         tenant: &Tenant,
-        of: SeriesKind,
+        kind: SeriesKind,
         most: usize,
     ) -> tributary_disk::Result<Members> {
         let mut pending = off_runtime(|| pending_by_day(tenant, &self.head));
-        pending.retain(|(kind, _), _| *kind == of);
-        let written = self.catalogue.last(tenant, Content::Index(of)).map(Run::day);
+        pending.retain(|(pending_kind, _), _| *pending_kind == kind);
+        let written = self.catalogue.last(tenant, Content::Index(kind)).map(Run::day);
         // Only the last day counts.
         let Some(day) = pending.keys().map(|(_, day)| *day).chain(written).max() else {
             return Ok(Members::default());
         };
-        let parts = self.catalogue.parts_of(tenant, of, &(day..=day));
+        let parts = self.catalogue.index_parts(tenant, kind, &(day..=day));
         let mut values = Vec::<Vec<Bytes>>::new();
-        let deleted = self.deleted_on(tenant, of, day).await?;
+        let deleted = self.deleted_on(tenant, kind, day).await?;
         if deleted.is_empty() {
             for part in parts {
                 let rows =
                     self.snapshot.scan(part.rows().family(), vec![part.rows().all()]).await?;
                 values.push(rows.into_iter().flatten().map(|(_, value)| value).collect());
             }
-            let rows = pending.get(&(of, day)).map(|entries| off_runtime(|| index_rows(entries)));
+            let rows = pending.get(&(kind, day)).map(|entries| off_runtime(|| index_rows(entries)));
             values.extend(rows.map(|rows| rows.into_iter().map(Bytes::from).collect()));
         } else {
-            let Some(rows) = self.index_without(tenant, of, day, &deleted).await? else {
+            let Some(rows) = self.index_without(tenant, kind, day, &deleted).await? else {
                 return Ok(Members::default());
             };
             values.push(rows.into_iter().map(Bytes::from).collect());
@@ -92,7 +92,7 @@ impl View {
             let rows = index::merge(&values)?;
             let directory = Directory::decode(rows.first().map_or(&[], Vec::as_slice))?;
             let fields = directory.fields().iter().map(|field| {
-                let wanted = directory.rows_of(&field.name);
+                let wanted = directory.rows_for_field(&field.name);
                 let rows = &rows[wanted.start as usize..wanted.end as usize];
                 let largest = largest(&directory, &field.name, rows, most)?;
                 Ok(FieldValues { name: field.name.clone(), values: field.values.into(), largest })
@@ -110,7 +110,7 @@ impl View {
     async fn index_without(
         &self,
         tenant: &Tenant,
-        of: SeriesKind,
+        kind: SeriesKind,
         day: Day,
         deleted: &BTreeSet<u128>,
     ) -> tributary_disk::Result<Option<Vec<Vec<u8>>>> {
@@ -118,7 +118,7 @@ impl View {
         let visit = &mut |id, encoded: &[u8]| {
             if !deleted.contains(&id) {
                 let r = &mut Reader::new(encoded);
-                let definition = match of {
+                let definition = match kind {
                     SeriesKind::Series => Definition::Series(SeriesId(id), Labels::decode(r)?),
                     _ => Definition::Group(GroupId(id), Group::decode(r)?.into()),
                 };
@@ -126,9 +126,12 @@ impl View {
             }
             Ok(())
         };
-        self.visit_day(tenant, of, day, visit).await?;
+        self.visit_day(tenant, kind, day, visit).await?;
+        if kept.is_empty() {
+            return Ok(None);
+        }
         let definitions =
             kept.iter().map(|(definition, encoded)| (definition.clone(), &encoded[..]));
-        Ok((!kept.is_empty()).then(|| off_runtime(|| rows_of_definitions(definitions))))
+        Ok(Some(off_runtime(|| rows_of_definitions(definitions))))
     }
 }

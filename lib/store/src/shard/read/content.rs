@@ -2,17 +2,19 @@
 
 use tributary_model::{METRIC_NAME, Tenant};
 
+use crate::delete::TimeRange;
 use crate::matcher::{MatchOp, Matcher};
 use crate::run::SeriesKind;
 use crate::shard::model::contents::{NameFilter, TenantContent};
 use crate::shard::model::view::View;
 
-/// A tenant with more series in the index of its last days is taken to have every metric.
+/// The maximum number of series that are read from the index of a tenant's last days to learn its
+/// metric names. A tenant with more is assumed to have every metric.
 const MAX_READ_SERIES: u64 = 4096;
 
 impl View {
-    /// `None` if the tenant has nothing in this shard. The first call after the shard was opened may
-    /// read the index.
+    /// Returns a summary of what the tenant has in this shard, or `None` if it has nothing. The
+    /// first call after the shard was opened may read the index.
     pub async fn tenant_content(&self, tenant: &Tenant) -> Option<TenantContent> {
         let content = self.contents.get(tenant)?;
         if !content.lacks_old_metrics {
@@ -35,9 +37,11 @@ impl View {
         tenant: &Tenant,
         from_ms: i64,
     ) -> tributary_disk::Result<NameFilter> {
-        let days = self.retained_days(tenant, SeriesKind::Series, (from_ms, i64::MAX));
-        let parts =
-            days.iter().flat_map(|days| self.catalogue.parts_of(tenant, SeriesKind::Series, days));
+        let days =
+            self.retained_days(tenant, SeriesKind::Series, TimeRange { from_ms, to_ms: i64::MAX });
+        let parts = days
+            .iter()
+            .flat_map(|days| self.catalogue.index_parts(tenant, SeriesKind::Series, days));
         if parts.map(|part| part.entries).sum::<u64>() > MAX_READ_SERIES {
             return Ok(NameFilter::FULL);
         }

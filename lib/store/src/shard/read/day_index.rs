@@ -15,7 +15,8 @@ use crate::shard::model::view::View;
 /// The number of member rows that are read together. They mostly have about 10 KiB each.
 const ROWS_PER_READ: u32 = 32;
 
-/// Takes an id with its encoded `Group`, or with the encoded `Labels` of its series.
+/// A callback that gets each id with its encoded `Group`, or with the encoded `Labels` of its
+/// series.
 type Visitor<'a> = &'a mut (dyn FnMut(u128, &[u8]) -> Result<(), DecodeError> + Send);
 
 impl View {
@@ -26,7 +27,7 @@ impl View {
         day_ms: i64,
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
-        self.visit_with_data(tenant, SeriesKind::Groups, Day::of(day_ms), visit).await
+        self.visit_with_data(tenant, SeriesKind::Groups, Day::containing(day_ms), visit).await
     }
 
     /// Visits each stored series once that has samples on the day of `day_ms`.
@@ -36,7 +37,7 @@ impl View {
         day_ms: i64,
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
-        self.visit_with_data(tenant, SeriesKind::Series, Day::of(day_ms), visit).await
+        self.visit_with_data(tenant, SeriesKind::Series, Day::containing(day_ms), visit).await
     }
 
     /// Visits the groups or the stored series in the index of a day, also those that were deleted.
@@ -48,7 +49,7 @@ impl View {
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
         let kind = if wants_groups { SeriesKind::Groups } else { SeriesKind::Series };
-        self.visit_day(tenant, kind, Day::of(day_ms), visit).await
+        self.visit_day(tenant, kind, Day::containing(day_ms), visit).await
     }
 
     async fn visit_with_data(
@@ -65,7 +66,8 @@ impl View {
         self.visit_day(tenant, kind, day, visit).await
     }
 
-    /// The rows bypass the index cache, where they would displace those that queries need.
+    /// Visits each group or series in the index of a day once, including deleted ones. The rows
+    /// bypass the index cache, where they would evict those that queries need.
     pub(super) async fn visit_day(
         &self,
         tenant: &Tenant,
@@ -77,18 +79,19 @@ impl View {
         let mut visit_once = |id: u128, encoded: &[u8]| {
             if seen.insert(id as u64) { visit(id, encoded) } else { Ok(()) }
         };
-        let parts = Vec::from_iter(self.catalogue.parts_of(tenant, kind, &(day..=day)));
+        let parts: Vec<_> = self.catalogue.index_parts(tenant, kind, &(day..=day)).iter().collect();
         for (part, directory) in parts.iter().zip(self.directories(&parts).await?) {
-            let all = directory.member_rows();
-            for first in all.clone().step_by(ROWS_PER_READ as usize) {
-                let end = all.end.min(first + ROWS_PER_READ);
+            let member_rows = directory.member_rows();
+            for first in member_rows.clone().step_by(ROWS_PER_READ as usize) {
+                let end = member_rows.end.min(first + ROWS_PER_READ);
                 let range = (part.rows().index_row(first), part.rows().index_row(end));
                 let rows = self.scan(part.rows().family(), vec![range]).await?;
                 let read = || -> Result<(), Damaged> {
                     for (number, (_, row)) in (first..).zip(rows.iter().flatten()) {
                         let chunk = decode_members(number, row)?;
-                        (0..chunk.len())
-                            .try_for_each(|at| visit_once(chunk.id(at), chunk.entry(at)?))?;
+                        for at in 0..chunk.len() {
+                            visit_once(chunk.id(at), chunk.entry(at)?)?;
+                        }
                     }
                     Ok(())
                 };
@@ -99,8 +102,11 @@ impl View {
         }
         let pending = pending_by_day(tenant, &self.head).remove(&(kind, day)).unwrap_or_default();
         let bytes = pending.iter().map(|entry| entry.definition.len()).sum();
-        let read = || {
-            pending.iter().try_for_each(|entry| visit_once(entry.series_ref.id(), entry.definition))
+        let read = || -> Result<(), DecodeError> {
+            for entry in &pending {
+                visit_once(entry.series_ref.id(), entry.definition)?;
+            }
+            Ok(())
         };
         let visited = off_runtime_if_large(bytes, read);
         visited.expect("the head has only valid definitions");

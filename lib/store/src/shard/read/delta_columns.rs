@@ -9,10 +9,11 @@ use tributary_model::{Delta, WindowEnd};
 
 use crate::counter_sum::CounterSum;
 
+/// The deltas of one group and layout, in columns, with one row for each window.
 #[derive(Clone, Debug, Default)]
 pub struct DeltaColumns {
     ends: Vec<WindowEnd>,
-    /// This and `spans` are always as long as `ends`.
+    /// The weighted number of spans in each window. Like `spans`, it is always as long as `ends`.
     count: Vec<u64>,
     spans: Vec<u64>,
     sum: Vec<u128>,
@@ -66,20 +67,13 @@ impl DeltaColumns {
 
     pub fn add_to(&self, rows: Range<usize>, totals: &mut CounterSum) {
         fn sum<T: Copy + Into<u128>>(column: &[T], rows: &Range<usize>) -> u128 {
-            column
-                .iter()
-                .take(rows.end)
-                .skip(rows.start)
-                .fold(0, |sum, value| sum.wrapping_add((*value).into()))
+            let values = column.iter().take(rows.end).skip(rows.start);
+            values.fold(0, |sum, value| sum.wrapping_add((*value).into()))
         }
         if rows.is_empty() {
             return;
         }
-        totals.add_totals([
-            sum(&self.count, &rows),
-            sum(&self.spans, &rows),
-            sum(&self.sum, &rows),
-        ]);
+        totals.add_totals(sum(&self.count, &rows), sum(&self.spans, &rows), sum(&self.sum, &rows));
         for (bucket, column) in
             self.buckets.iter().enumerate().filter(|(_, column)| !column.is_empty())
         {
@@ -92,9 +86,9 @@ impl DeltaColumns {
         3 * self.len() + 2 * self.sum.len() + self.buckets.iter().map(Vec::len).sum::<usize>()
     }
 
-    /// Adds a delta to the last row if that has the same end, or else as a new row. `bucket` says
-    /// in which column each of its buckets is added, and must keep their order.
-    /// [`DeltaColumns::sort`] has to follow.
+    /// Adds a delta to the last row if that has the same end, or else as a new row. `bucket` maps
+    /// each of the delta's buckets to its column, and must keep their order; without it, buckets
+    /// are ignored. Call [`DeltaColumns::sort`] after the last delta.
     #[inline(always)]
     pub(super) fn add(
         &mut self,
@@ -140,8 +134,8 @@ impl DeltaColumns {
         if !std::mem::take(&mut self.is_unsorted) {
             return;
         }
-        let mut order = Vec::from_iter(0..self.len());
-        // This sort is fast for input that consists of sorted runs.
+        let mut order: Vec<_> = (0..self.len()).collect();
+        // This sort is fast for input that consists of sorted sequences.
         order.sort_by_key(|row| self.ends[*row]);
         let mut ends = Vec::new();
         let mut new_rows = vec![0; self.len()];
@@ -158,10 +152,9 @@ impl DeltaColumns {
             add: fn(T, T) -> T,
         ) {
             let mut sorted = vec![T::default(); if column.is_empty() { 0 } else { rows }];
-            column
-                .iter()
-                .zip(new_rows)
-                .for_each(|(value, row)| sorted[*row] = add(sorted[*row], *value));
+            for (value, row) in column.iter().zip(new_rows) {
+                sorted[*row] = add(sorted[*row], *value);
+            }
             *column = sorted;
         }
         rearrange(&mut self.sum, &new_rows, ends.len(), u128::wrapping_add);
@@ -179,11 +172,13 @@ impl DeltaColumns {
     }
 }
 
-/// The buckets of the deltas are taken as classic ones.
+/// Collects deltas whose buckets already are classic buckets.
 impl FromIterator<(WindowEnd, Delta)> for DeltaColumns {
     fn from_iter<I: IntoIterator<Item = (WindowEnd, Delta)>>(deltas: I) -> Self {
         let mut columns = DeltaColumns::default();
-        deltas.into_iter().for_each(|(end, delta)| columns.add(end, &delta, Some(usize::from)));
+        for (end, delta) in deltas {
+            columns.add(end, &delta, Some(usize::from));
+        }
         columns.sort();
         columns
     }
@@ -216,15 +211,20 @@ mod tests {
     proptest! {
         #[test]
         fn deltas_add_up_by_window_in_any_order(deltas in vec((0..9i64, delta()), 0..20), from in 0..9i64) {
-            let columns = DeltaColumns::from_iter(deltas.iter().map(|(end, delta)| (WindowEnd(*end), delta.clone())));
+            let columns: DeltaColumns = deltas.iter().map(|(end, delta)| (WindowEnd(*end), delta.clone())).collect();
             let mut expected = BTreeMap::<_, Delta>::new();
-            deltas.iter().for_each(|(end, delta)| expected.entry(WindowEnd(*end)).or_default().merge(delta));
-            prop_assert_eq!(Vec::from_iter(columns.deltas()), Vec::from_iter(expected.clone()));
+            for (end, delta) in &deltas {
+                expected.entry(WindowEnd(*end)).or_default().merge(delta);
+            }
+            prop_assert_eq!(columns.deltas().collect::<Vec<_>>(), expected.clone().into_iter().collect::<Vec<_>>());
             let mut later = CounterSum::default();
             let mut expected_later = CounterSum::default();
             columns.add_to(columns.until(from)..columns.len(), &mut later);
-            expected.range(WindowEnd(from + 1)..).for_each(|(_, delta)| expected_later.add_delta(delta, usize::from));
-            [&mut later, &mut expected_later].into_iter().for_each(|sum| sum.buckets.resize(5, 0));
+            for (_, delta) in expected.range(WindowEnd(from + 1)..) {
+                expected_later.add_delta(delta, usize::from);
+            }
+            later.buckets.resize(5, 0);
+            expected_later.buckets.resize(5, 0);
             prop_assert_eq!(later, expected_later);
         }
     }

@@ -41,14 +41,14 @@ impl View {
     ) -> tributary_disk::Result<BTreeMap<GroupId, Group>> {
         let mut families = Vec::from(Family::BUILT_IN);
         families.extend([Family::Sum(String::new()), Family::Otlp]);
-        let aggregates = Vec::from_iter(families.iter().filter_map(Family::aggregate));
+        let aggregates: Vec<_> = families.iter().filter_map(Family::aggregate).collect();
         let naming = Naming::default();
         let mut found = BTreeMap::new();
         for (kind, families) in
             [(SeriesKind::Groups, families), (SeriesKind::Aggregates, aggregates)]
         {
             let wanted = Wanted { kind, families: &families, service: None };
-            let groups = self.find_by_fields(tenant, (wanted, |_| true), &[], &naming, ALL_TIME);
+            let groups = self.find_by_fields(tenant, wanted, |_| true, &[], &naming, ALL_TIME);
             found.append(&mut self.decode(&groups.await?)?);
         }
         let groups = found.into_iter();
@@ -93,7 +93,8 @@ impl View {
         let mut bytes = content.encode();
         for (tenant, tenant_content) in &content.tenants {
             // Groups without content are left out, since a replica may have removed them already.
-            let groups = tenant_content.layouts.values().flat_map(|of| of.groups.keys().copied());
+            let groups =
+                tenant_content.layouts.values().flat_map(|layout| layout.groups.keys().copied());
             let groups: Vec<_> = groups.collect::<BTreeSet<_>>().into_iter().collect();
             for (id, history) in
                 groups.iter().zip(self.exemplars(tenant, &groups, i64::MIN, i64::MAX).await?)
@@ -132,8 +133,8 @@ impl View {
         let histories = self.samples(tenant, &ids, i64::MIN, i64::MAX).await?;
         for ((id, labels), points) in series.into_iter().zip(histories) {
             if !points.is_empty() {
-                let of_series = SeriesContent { labels, points: points.into_iter().collect() };
-                content.tenant(tenant).samples.insert(id, of_series);
+                let series_content = SeriesContent { labels, points: points.into_iter().collect() };
+                content.tenant(tenant).samples.insert(id, series_content);
             }
         }
         Ok(())
@@ -157,11 +158,13 @@ impl WindowVisitor for Dump<'_> {
     fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         let group = self.group;
         let layout_content = self.content.tenant(self.tenant).layout(layout.id(), layout);
-        let empty = || GroupContent { group: self.groups[group].clone(), windows: BTreeMap::new() };
         layout_content
             .groups
             .entry(self.ids[group])
-            .or_insert_with(empty)
+            .or_insert_with(|| GroupContent {
+                group: self.groups[group].clone(),
+                windows: BTreeMap::new(),
+            })
             .windows
             .entry(end)
             .or_default()

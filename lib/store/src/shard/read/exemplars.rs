@@ -8,7 +8,7 @@ use tributary_model::{Exemplars, GroupId, Tenant};
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
 use crate::run::Content;
-use crate::shard::model::entries::{EntryReader, FoundEntry};
+use crate::shard::model::entries::{EntryReader, FoundEntry, ReadPage};
 use crate::shard::model::tombstones::WriteVersion;
 use crate::shard::model::view::View;
 
@@ -27,12 +27,15 @@ impl View {
         if from_ms >= to_ms {
             return Ok(histories);
         }
-        let tombstones = groups.iter().map(|id| self.deletes.of(tenant, SeriesRef::Group(*id)));
-        let tombstones: Vec<_> = tombstones.collect();
+        let tombstones: Vec<_> = groups
+            .iter()
+            .map(|id| self.deletes.for_series(tenant, SeriesRef::Group(*id)))
+            .collect();
         let slices =
             self.catalogue.slices(tenant, Content::Exemplars, TimeRange { from_ms, to_ms });
-        let ids = Vec::from_iter(groups.iter().map(|id| id.0));
-        for (first, ids, slices) in Vec::from_iter(EntryReader::pages(&slices, &ids)) {
+        let ids: Vec<_> = groups.iter().map(|id| id.0).collect();
+        let pages: Vec<_> = EntryReader::pages(&slices, &ids).collect();
+        for ReadPage { first, ids, slices } in pages {
             for FoundEntry { series, slice, value } in self.find_entries(slices, ids).await? {
                 let slice = slices[slice];
                 let mut more = Exemplars::decode(&mut Reader::new(&value))

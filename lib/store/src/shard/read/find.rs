@@ -29,23 +29,36 @@ use crate::shard::model::view::View;
 
 /// Number of index parts that are searched together.
 pub(super) const PARTS_PER_READ: usize = 32;
-/// If a service or a metric has at most so many series in a part, the other matchers are not looked
-/// up there. Testing the labels of these series takes less time.
+/// The number of series of a service or a metric in an index part up to which the other matchers
+/// are not looked up there. Testing the labels of so few series takes less time.
 const MAX_UNFILTERED: u64 = 16;
-/// More services than this have groups in nearly all shards.
+/// The maximum number of named services for which a search works out the shards that have them.
+/// More services have groups in nearly all shards.
 const MAX_PLACED_SERVICES: usize = 32;
 
-/// What a search looks for.
+/// The kind of groups or series that a search looks for.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) kind: SeriesKind,
-    /// The families of the groups. There are none in a search for stored series.
+    /// The families of the wanted groups. It is empty in a search for stored series.
     pub(super) families: &'a [Family],
     /// The service of all wanted groups, if they have the same one.
     pub(super) service: Option<&'a str>,
 }
 
-/// Gets the id and the encoded definition of a group or series, and returns whether it keeps it.
+/// A search of the index, and of the head's pending index entries.
+struct IndexSearch<'a, C> {
+    wanted: Wanted<'a>,
+    matchers: &'a [&'a Matcher],
+    /// The label whose value mostly leaves few series in a shard, so that it is looked up first.
+    main_label: &'a str,
+    /// A predicate that says whether a field of the index may carry the label of a matcher.
+    carries: C,
+    range: TimeRange,
+}
+
+/// A callback that gets the id and the encoded definition of a group or series, and returns whether
+/// it has kept it.
 trait Take: FnMut(u128, &[u8]) -> Result<bool, DecodeError> + Send {}
 
 impl<F: FnMut(u128, &[u8]) -> Result<bool, DecodeError> + Send> Take for F {}
@@ -71,8 +84,9 @@ impl View {
         let is_here = |service: &String| {
             GroupId::shards_of(tenant, service, self.shards).contains(&self.shard.0)
         };
-        let of_service = matchers.into_iter().filter(|matcher| matcher.name() == naming.service);
-        of_service
+        matchers
+            .into_iter()
+            .filter(|matcher| matcher.name() == naming.service)
             .filter_map(Matcher::named_values)
             .all(|services| services.len() > MAX_PLACED_SERVICES || services.iter().any(is_here))
     }
@@ -98,7 +112,7 @@ impl View {
         self.find_selected(tenant, SeriesKind::Groups, selector, range).await
     }
 
-    /// Finds label sets or operation sums.
+    /// Finds the label sets or the operation sums, depending on `kind`, that a selector may match.
     pub(super) async fn find_selected(
         &self,
         tenant: &Tenant,
@@ -111,7 +125,7 @@ impl View {
         let service = required_value(&matchers, &naming.service);
         let wanted = Wanted { kind, families, service };
         let is_selected = |family: &Family| !metrics.metrics(family).is_empty();
-        self.find_by_fields(tenant, (wanted, is_selected), &matchers, naming, range).await
+        self.find_by_fields(tenant, wanted, is_selected, &matchers, naming, range).await
     }
 
     pub(super) fn decode(
@@ -126,7 +140,8 @@ impl View {
     pub(super) async fn find_by_fields(
         &self,
         tenant: &Tenant,
-        (wanted, is_selected): (Wanted<'_>, impl Fn(&Family) -> bool + Send + Sync),
+        wanted: Wanted<'_>,
+        is_selected: impl Fn(&Family) -> bool + Send + Sync,
         matchers: &[&Matcher],
         naming: &Naming,
         range: (i64, i64),
@@ -154,8 +169,15 @@ impl View {
             }
             Ok(is_selected)
         };
-        let sightings =
-            self.find(tenant, wanted, (&matchers, &naming.service), (carries, take), range).await?;
+        let range = TimeRange { from_ms: range.0, to_ms: range.1 };
+        let search = IndexSearch {
+            wanted,
+            matchers: &matchers,
+            main_label: &naming.service,
+            carries,
+            range,
+        };
+        let sightings = self.find(tenant, search, take).await?;
         groups.finish(sightings);
         Ok(groups)
     }
@@ -171,8 +193,10 @@ impl View {
         // No other group has this label.
         let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
         let name = metric_name(matchers);
-        let matchers =
-            Vec::from_iter(matchers.iter().copied().chain(name.is_none().then_some(&has_name)));
+        let mut matchers = matchers.to_vec();
+        if name.is_none() {
+            matchers.push(&has_name);
+        }
         let carries = |matcher: &Matcher, field: &str| {
             Field::from_name(field) == Some(Field::Label(matcher.name()))
         };
@@ -180,16 +204,21 @@ impl View {
         let text = name.unwrap_or(METRIC_NAME).as_bytes();
         let mut counters = Vec::new();
         let take = |id, encoded: &[u8]| {
-            // That is much quicker to test than to decode the group.
+            // Searching the bytes for the name is much quicker than decoding the group.
             if !encoded.windows(text.len()).any(|part| part == text) {
                 return Ok(false);
             }
             let labels = Group::decode(&mut Reader::new(encoded))?.dimensions;
             let is_selected = Matcher::all_match(matchers.iter().copied(), &labels);
-            counters.extend(is_selected.then_some((GroupId(id), labels)));
+            if is_selected {
+                counters.push((GroupId(id), labels));
+            }
             Ok(is_selected)
         };
-        self.find(tenant, wanted, (&matchers, METRIC_NAME), (carries, take), range).await?;
+        let range = TimeRange { from_ms: range.0, to_ms: range.1 };
+        let search =
+            IndexSearch { wanted, matchers: &matchers, main_label: METRIC_NAME, carries, range };
+        self.find(tenant, search, take).await?;
         counters.sort_by_key(|(id, _)| *id);
         Ok(counters)
     }
@@ -200,9 +229,9 @@ impl View {
         if from_ms >= to_ms {
             return 0;
         }
-        let days = Day::of(from_ms.saturating_add(1))..=Day::of(to_ms);
-        let parts = self.catalogue.parts_of(tenant, SeriesKind::Groups, &days);
-        parts.chunk_by(|one, next| one.start_ms == next.start_ms).count()
+        let days = Day::containing(from_ms.saturating_add(1))..=Day::containing(to_ms);
+        let parts = self.catalogue.index_parts(tenant, SeriesKind::Groups, &days);
+        parts.chunk_by(|part, next| part.start_ms == next.start_ms).count()
     }
 
     /// Returns the series of samples that match and may have samples in the range.
@@ -220,11 +249,14 @@ impl View {
         let take = |id, encoded: &[u8]| {
             labels.decode_over(&mut Reader::new(encoded))?;
             let is_selected = Matcher::all_match(matchers.iter().copied(), &labels);
-            series.extend(is_selected.then(|| (SeriesId(id), labels.clone())));
+            if is_selected {
+                series.push((SeriesId(id), labels.clone()));
+            }
             Ok(is_selected)
         };
-        let range = (from_ms, to_ms);
-        self.find(tenant, wanted, (matchers, METRIC_NAME), (carries, take), range).await?;
+        let range = TimeRange { from_ms, to_ms };
+        let search = IndexSearch { wanted, matchers, main_label: METRIC_NAME, carries, range };
+        self.find(tenant, search, take).await?;
         Ok(series.into_iter().collect())
     }
 
@@ -236,13 +268,13 @@ impl View {
         deletion: &DeleteRequest,
     ) -> tributary_disk::Result<DeleteCandidates> {
         let found = self.matching(deletion).await?;
-        let last_checkpoint = self.catalogue.last_part_of(&deletion.tenant);
+        let last_checkpoint = self.catalogue.last_index_checkpoint(&deletion.tenant);
         Ok(DeleteCandidates { found, dir: self.dir.clone(), last_checkpoint })
     }
 
     /// Returns the groups and series that a delete request matches exactly and that may have data
-    /// in the range. `looked` is the result of an earlier search: then only index parts that were
-    /// written since are searched.
+    /// in the range. With the `candidates` of an earlier search, it searches only the head and the
+    /// index parts that were written since.
     pub(crate) async fn find_to_delete(
         &self,
         deletion: &DeleteRequest,
@@ -273,19 +305,19 @@ impl View {
             // A group without data since the day before may still have samples in the range.
             let day_before_ms = from_ms.saturating_sub(DAY_MS);
             if let Some(matchers) = groups {
-                let selector = GroupSelector::new(&Vec::from_iter(matchers), naming);
+                let selector = GroupSelector::new(&matchers.iter().collect::<Vec<_>>(), naming);
                 let range = (day_before_ms, to_ms);
                 span_groups = self.find_groups(tenant, &selector, range).await?;
-                let of_labels =
-                    Vec::from_iter(matchers.iter().filter(|one| one.name() != METRIC_NAME));
+                let label_matchers: Vec<_> =
+                    matchers.iter().filter(|matcher| matcher.name() != METRIC_NAME).collect();
                 span_groups.retain(|_, group| {
-                    Matcher::all_match(of_labels.iter().copied(), &naming.labels(group))
+                    Matcher::all_match(label_matchers.iter().copied(), &naming.labels(group))
                 });
                 span_groups
                     .extend(self.aggregates_to_delete(tenant, matchers, naming, range).await?);
             }
             let services = aggregated_services(span_groups.values().map(Arc::as_ref));
-            let mut group_ids = Vec::from_iter(span_groups.into_keys());
+            let mut group_ids: Vec<_> = span_groups.into_keys().collect();
             let matchers: Vec<_> = series.iter().collect();
             let counters =
                 self.find_otlp_counters(tenant, &matchers, (day_before_ms, to_ms)).await?;
@@ -309,40 +341,39 @@ impl View {
         &self,
         tenant: &Tenant,
         kind: SeriesKind,
-        (from_ms, to_ms): (i64, i64),
+        TimeRange { from_ms, to_ms }: TimeRange,
     ) -> Option<RangeInclusive<Day>> {
         let from_ms = from_ms.max(kind.expired_ms(self.cutoffs(tenant)));
-        (from_ms < to_ms).then(|| Day::of(from_ms.saturating_add(1))..=Day::of(to_ms))
+        (from_ms < to_ms)
+            .then(|| Day::containing(from_ms.saturating_add(1))..=Day::containing(to_ms))
     }
 
-    /// Passes the id and the encoded definition of all that may match to `take`, each once. That
-    /// returns whether it keeps it. `main_label` is the one whose value mostly leaves few series in
-    /// a shard. Returns one sighting for each call of `take`.
+    /// Passes the id and the encoded definition of each group or series that may match to `take`,
+    /// once each. Returns one sighting for each call of `take`.
     async fn find(
         &self,
         tenant: &Tenant,
-        wanted: Wanted<'_>,
-        (matchers, main_label): (&[&Matcher], &str),
-        (carries, mut take): (impl Fn(&Matcher, &str) -> bool + Send + Sync, impl Take),
-        range: (i64, i64),
+        search: IndexSearch<'_, impl Fn(&Matcher, &str) -> bool + Send + Sync>,
+        mut take: impl Take,
     ) -> tributary_disk::Result<Vec<Sighting>> {
+        let IndexSearch { wanted, matchers, main_label, carries, range } = search;
         let Some(days) = self.retained_days(tenant, wanted.kind, range) else {
             return Ok(Vec::new());
         };
         // Most series occur on every day.
-        let mut known = self.find_in_head(tenant, (wanted, matchers), &days, &mut take)?;
-        let mut parts = self.catalogue.fewest_parts_of(tenant, wanted.kind, &days);
+        let mut known = self.find_in_head(tenant, wanted, matchers, &days, &mut take)?;
+        let mut parts = self.catalogue.fewest_index_parts(tenant, wanted.kind, &days);
         if matches!(wanted.families, [Family::Otlp]) {
             parts.retain(|part| part.has_otlp_counters);
         }
-        let of_families = |family| GroupId::range_of(tenant, family, None);
-        let of_families = Vec::from_iter(wanted.families.iter().map(of_families));
+        let family_ids: Vec<_> =
+            wanted.families.iter().map(|family| GroupId::range_of(tenant, family, None)).collect();
         let has_family = |id: u128| {
-            of_families.iter().any(|ids| ids.contains(&GroupId(id & !SeriesKind::OPERATION_BIT)))
+            family_ids.iter().any(|ids| ids.contains(&GroupId(id & !SeriesKind::OPERATION_BIT)))
         };
         for parts in parts.chunks(PARTS_PER_READ) {
-            for (part, matched) in self.search(parts, (matchers, main_label), &carries).await? {
-                // This sort is fast for input that consists of sorted runs.
+            for (part, matched) in self.search(parts, matchers, main_label, &carries).await? {
+                // This sort is fast for input that consists of sorted sequences.
                 known.sort_by_key(|sighting| sighting.id);
                 let before = known.len();
                 let lifetime = part.period();
@@ -351,7 +382,9 @@ impl View {
                     if wanted.kind != SeriesKind::Series && !has_family(member.id) {
                         return Ok(());
                     }
-                    if let Ok(at) = known[..before].binary_search_by_key(&member.id, |of| of.id) {
+                    if let Ok(at) =
+                        known[..before].binary_search_by_key(&member.id, |sighting| sighting.id)
+                    {
                         known[at].extend(lifetime);
                         return Ok(());
                     }
@@ -370,11 +403,13 @@ impl View {
         Ok(known)
     }
 
-    /// Searches by the main label first, and by the others only where that leaves many series.
+    /// Searches index parts by the main label first, and by all matchers only in the parts where
+    /// that leaves many series.
     async fn search<'a>(
         &self,
         parts: &[&'a Run],
-        (matchers, main_label): (&[&Matcher], &str),
+        matchers: &[&Matcher],
+        main_label: &str,
         carries: &(impl Fn(&Matcher, &str) -> bool + Send + Sync),
     ) -> tributary_disk::Result<Vec<(&'a Run, MatchedOrdinals)>> {
         let (Some(main), 2..) = (equal_matcher(matchers, main_label), matchers.len()) else {
@@ -383,23 +418,28 @@ impl View {
         let by_main = self.search_index(parts, &[main], carries).await?;
         let (mut few, many): (Vec<_>, Vec<_>) =
             by_main.into_iter().partition(|(_, found)| found.len() <= MAX_UNFILTERED);
-        let parts = Vec::from_iter(many.into_iter().map(|(part, _)| part));
+        let parts: Vec<_> = many.into_iter().map(|(part, _)| part).collect();
         few.extend(self.search_index(&parts, matchers, carries).await?);
         Ok(few)
     }
 
-    /// Returns one sighting for each call of `take`.
+    /// Passes the wanted groups or series among the head's pending index entries to `take`. Returns
+    /// one sighting for each call of `take`.
     fn find_in_head(
         &self,
         tenant: &Tenant,
-        (wanted, matchers): (Wanted<'_>, &[&Matcher]),
+        wanted: Wanted<'_>,
+        matchers: &[&Matcher],
         days: &RangeInclusive<Day>,
         take: &mut impl Take,
     ) -> tributary_disk::Result<Vec<Sighting>> {
         let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
-        let ids = |family| GroupId::range_of(tenant, family, wanted.service);
-        let mut id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
-        // The times of model calls lie among the sums.
+        let mut id_ranges: Vec<_> = wanted
+            .families
+            .iter()
+            .map(|family| GroupId::range_of(tenant, family, wanted.service))
+            .collect();
+        // The times of model calls have the same range of ids as the sums.
         id_ranges.dedup();
         let mut entries: Vec<_> = match wanted.kind {
             SeriesKind::Series => self
@@ -415,13 +455,15 @@ impl View {
         entries.sort_by_key(|entry| entry.series_ref);
         let mut sightings = Vec::new();
         let mut bytes = 0;
-        for of_series in entries.chunk_by(|one, next| one.series_ref == next.series_ref) {
-            let IndexEntry { series_ref, definition, day, .. } = of_series[0];
+        for series_entries in entries.chunk_by(|entry, next| entry.series_ref == next.series_ref) {
+            let IndexEntry { series_ref, definition, day, .. } = series_entries[0];
             if take(series_ref.id(), definition).expect("it was checked when its batch was read") {
                 bytes += definition.len();
             }
             let mut sighting = Sighting { id: series_ref.id(), lifetime: day.range() };
-            of_series.iter().for_each(|entry| sighting.extend(entry.day.range()));
+            for entry in series_entries {
+                sighting.extend(entry.day.range());
+            }
             sightings.push(sighting);
         }
         self.charge(bytes)?;
@@ -429,8 +471,8 @@ impl View {
         Ok(sightings)
     }
 
-    /// Returns the series that may match, of each part that has some. It reads first the directories
-    /// of all parts, and then the rows for the matchers' values.
+    /// Returns each index part that has series which may match, with their ordinals. It first reads
+    /// the directories of all parts, and then the rows for the matchers' values.
     async fn search_index<'a>(
         &self,
         parts: &[&'a Run],
@@ -476,11 +518,11 @@ impl View {
 fn aggregated_services<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<String> {
     let aggregated =
         groups.filter(|group| group.family.is_aggregate() || group.family.aggregate().is_some());
-    let services = BTreeSet::from_iter(aggregated.map(|group| &group.service));
+    let services: BTreeSet<_> = aggregated.map(|group| &group.service).collect();
     services.into_iter().cloned().collect()
 }
 
-/// The one metric that the matchers select by its name.
+/// The metric name that an `=` matcher requires, if there is one.
 pub(super) fn metric_name<'a>(matchers: &[&'a Matcher]) -> Option<&'a str> {
     required_value(matchers, METRIC_NAME)
 }
@@ -491,8 +533,9 @@ pub(super) fn required_value<'a>(matchers: &[&'a Matcher], label: &str) -> Optio
 
 /// A matcher that requires a label to have one value, which is not empty.
 fn equal_matcher<'a>(matchers: &[&'a Matcher], label: &str) -> Option<&'a Matcher> {
-    let mut all = matchers.iter().copied();
-    all.find(|one| one.name() == label && one.op() == MatchOp::Equal && !one.value().is_empty())
+    matchers.iter().copied().find(|matcher| {
+        matcher.name() == label && matcher.op() == MatchOp::Equal && !matcher.value().is_empty()
+    })
 }
 
 /// Adds `others` to `found`. The result is sorted and has no duplicates.

@@ -42,14 +42,14 @@ pub struct LayoutHistory {
     pub hidden: DeltaColumns,
 }
 
-/// The fields that are read besides the counts. The parts of a history that it leaves out have
-/// undefined values.
+/// The fields of a group's history that are read besides the counts. The fields that it does not
+/// name have undefined values.
 #[derive(Clone, Debug, Default)]
 pub struct Projection {
     pub sums: bool,
-    /// The bounds of the classic buckets.
+    /// The bounds of the classic buckets. `None` if no buckets are read.
     pub bounds_ns: Option<Arc<[u64]>>,
-    /// The most values that the columns of a history may have.
+    /// The maximum number of values in the columns of one history. `None` means no limit.
     pub max_values: Option<usize>,
 }
 
@@ -60,9 +60,10 @@ impl View {
         &self,
         tenant: &Tenant,
         groups: &[GroupId],
-        (from_ms, to_ms): (i64, i64),
+        range: (i64, i64),
         projection: &Projection,
     ) -> tributary_disk::Result<Vec<GroupHistory>> {
+        let (from_ms, to_ms) = range;
         let request = WindowRequest {
             range: TimeRange { from_ms, to_ms },
             sums: projection.sums,
@@ -121,20 +122,20 @@ impl WindowVisitor for HistoryBuilder<'_> {
     fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         if self.admit_window() {
             let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
-            history.windows.add(end, delta, classic.as_deref().map(column_of));
+            history.windows.add(end, delta, classic.as_deref().map(column_mapping));
         }
     }
 
     fn hidden(&mut self, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
         if self.admit_window() {
             let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
-            history.hidden.add(end, delta, classic.as_deref().map(column_of));
+            history.hidden.add(end, delta, classic.as_deref().map(column_mapping));
         }
     }
 
     fn opening(&mut self, layout: &Arc<Layout>, sum: &CounterSum) {
         let LayoutBuilder { classic, history, .. } = self.layout_builder(layout);
-        history.opening.add_totals([sum.count, sum.spans, sum.sum]);
+        history.opening.add_totals(sum.count, sum.spans, sum.sum);
         for (bucket, units) in classic.iter().flatten().zip(&sum.buckets) {
             if *units > 0 {
                 history.opening.add_bucket(usize::from(*bucket), *units);
@@ -161,7 +162,8 @@ impl WindowVisitor for HistoryBuilder<'_> {
 impl HistoryBuilder<'_> {
     #[inline]
     fn layout_builder(&mut self, layout: &Arc<Layout>) -> &mut LayoutBuilder {
-        let known = self.layouts.iter().position(|of| Arc::ptr_eq(&of.history.layout, layout));
+        let known =
+            self.layouts.iter().position(|builder| Arc::ptr_eq(&builder.history.layout, layout));
         let at = known.unwrap_or(self.layouts.len());
         if known.is_none() {
             let bounds_ns = self.projection.bounds_ns.as_deref();
@@ -186,7 +188,9 @@ impl HistoryBuilder<'_> {
 
     fn check_size(&mut self) {
         let Some(max) = self.projection.max_values else { return };
-        let values = |of: &LayoutBuilder| of.history.windows.values() + of.history.hidden.values();
+        let values = |builder: &LayoutBuilder| {
+            builder.history.windows.values() + builder.history.hidden.values()
+        };
         self.is_too_large |= self.layouts.iter().map(values).sum::<usize>() > max;
     }
 }
@@ -207,6 +211,6 @@ impl LayoutHistory {
 }
 
 /// Returns the function from a fine bucket to the column of its classic one.
-fn column_of(classic: &[u16]) -> impl Fn(u16) -> usize {
+fn column_mapping(classic: &[u16]) -> impl Fn(u16) -> usize {
     move |fine| usize::from(classic[usize::from(fine)])
 }

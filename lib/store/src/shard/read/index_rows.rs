@@ -7,7 +7,7 @@ use tributary_model::codec::Reader;
 use tributary_model::{GroupId, SeriesId};
 
 use crate::definition::{Definition, SeriesRef};
-use crate::family::{self, Damaged, one};
+use crate::family::{self, Damaged, single_key_range};
 use crate::index::{self, Directory, MatchedOrdinals, Member, MemberRow, TermRow};
 use crate::run::{Content, Run, SeriesKind};
 use crate::shard::model::index_cache::{CacheKey, CachedRow, Entry};
@@ -16,7 +16,7 @@ use crate::shard::model::view::View;
 /// The number of member rows that are read together. They mostly have about 10 KiB each.
 const MEMBER_ROWS_PER_READ: usize = 32;
 
-/// Decodes a row of a part, which is given with its number.
+/// A function that decodes a row of an index part, given its number and its value.
 type Decode = fn(u32, &[u8]) -> Result<CachedRow, Damaged>;
 
 impl View {
@@ -25,9 +25,10 @@ impl View {
         &self,
         parts: &[&Run],
     ) -> tributary_disk::Result<Vec<Arc<Directory>>> {
-        let rows = Vec::from_iter(parts.iter().map(|part| (*part, 0)));
+        let rows: Vec<_> = parts.iter().map(|part| (*part, 0)).collect();
         let decode: Decode = |_, row| Ok(CachedRow::Directory(Directory::decode(row)?.into()));
-        let directory = |row| if let CachedRow::Directory(it) = row { Some(it) } else { None };
+        let directory =
+            |row| if let CachedRow::Directory(decoded) = row { Some(decoded) } else { None };
         self.cached_rows(&rows, decode, directory).await
     }
 
@@ -38,7 +39,7 @@ impl View {
     ) -> tributary_disk::Result<Vec<Arc<TermRow>>> {
         let decode: Decode =
             |number, row| Ok(CachedRow::Terms(TermRow::decode(number, row)?.into()));
-        let terms = |row| if let CachedRow::Terms(it) = row { Some(it) } else { None };
+        let terms = |row| if let CachedRow::Terms(decoded) = row { Some(decoded) } else { None };
         self.cached_rows(rows, decode, terms).await
     }
 
@@ -51,9 +52,10 @@ impl View {
     ) -> tributary_disk::Result<()> {
         let decode: Decode =
             |number, row| Ok(CachedRow::Members(MemberRow::decode(number, row)?.into()));
-        let members = |row| if let CachedRow::Members(it) = row { Some(it) } else { None };
+        let members =
+            |row| if let CachedRow::Members(decoded) = row { Some(decoded) } else { None };
         for numbers in found.rows().chunks(MEMBER_ROWS_PER_READ) {
-            let rows = Vec::from_iter(numbers.iter().map(|number| (part, *number)));
+            let rows: Vec<_> = numbers.iter().map(|number| (part, *number)).collect();
             let rows = self.cached_rows(&rows, decode, members).await?;
             for (number, row) in numbers.iter().zip(&rows) {
                 for member in found.members(*number, row) {
@@ -65,7 +67,7 @@ impl View {
         Ok(())
     }
 
-    /// Returns the definition of a member of a part, and the size of that in bytes.
+    /// Returns the definition of a member of an index part, and its encoded size in bytes.
     pub(super) fn definition(
         &self,
         part: &Run,
@@ -85,8 +87,8 @@ impl View {
         self.damaged(part.rows().family(), &part.rows().index_row(0), damage)
     }
 
-    /// Returns each row as `expected` gives it. One scan of each family reads those that the cache
-    /// lacks.
+    /// Returns index rows, from the cache where possible. One scan of each column family reads the
+    /// others. `expected` extracts the wanted kind of row.
     async fn cached_rows<T>(
         &self,
         rows: &[(&Run, u32)],
@@ -98,8 +100,8 @@ impl View {
         for family in [family::ARCHIVE, family::RECENT] {
             let is_missing =
                 |at: &usize| entries[*at].is_none() && rows[*at].0.rows().family() == family;
-            let missing = Vec::from_iter((0..rows.len()).filter(is_missing));
-            let range = |at: &usize| one(rows[*at].0.rows().index_row(rows[*at].1));
+            let missing: Vec<_> = (0..rows.len()).filter(is_missing).collect();
+            let range = |at: &usize| single_key_range(rows[*at].0.rows().index_row(rows[*at].1));
             let found = self.scan(family, missing.iter().map(range).collect()).await?;
             for (at, found) in missing.into_iter().zip(found) {
                 let Some((row_key, value)) = found.first() else { continue };

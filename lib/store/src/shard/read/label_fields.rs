@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use tributary_model::{Field, Tenant};
 
 use super::find::PARTS_PER_READ;
+use crate::delete::TimeRange;
 use crate::family::Day;
 use crate::run::{Content, Run, SeriesKind};
 use crate::shard::model::index_cache::KnownFields;
@@ -13,18 +14,20 @@ use crate::shard::model::view::View;
 
 impl View {
     /// Returns the attribute names of the dimensions that the tenant's groups have on the days of
-    /// the range. There may be too many.
+    /// the range. The result may also include names that no group in the range has.
     pub async fn dimensions(
         &self,
         tenant: &Tenant,
         range: (i64, i64),
     ) -> tributary_disk::Result<BTreeSet<String>> {
+        let range = TimeRange { from_ms: range.0, to_ms: range.1 };
         let Some(days) = self.retained_days(tenant, SeriesKind::Groups, range) else {
             return Ok(BTreeSet::new());
         };
         let mut fields = BTreeSet::new();
         self.add_fields_of_head(tenant, &days, &mut fields);
-        let parts = Vec::from_iter(self.catalogue.parts_of(tenant, SeriesKind::Groups, &days));
+        let parts: Vec<_> =
+            self.catalogue.index_parts(tenant, SeriesKind::Groups, &days).iter().collect();
         self.add_fields_of_parts(&parts, &mut fields).await?;
         let dimension = |field: &String| match Field::from_name(field) {
             Some(Field::Dimension(name)) => Some(name.to_owned()),
@@ -34,11 +37,12 @@ impl View {
     }
 
     /// Returns the [names](Field::name) of the dimensions and the external labels that the tenant's
-    /// groups have on any day. There may be too many. Only the first call reads the whole index.
+    /// groups have on any day. The result may also include names that no group has any more. Only
+    /// the first call reads the whole index.
     pub async fn label_fields(&self, tenant: &Tenant) -> tributary_disk::Result<BTreeSet<String>> {
         let KnownFields { mut names, checkpoint } = self.index_cache.fields(tenant);
         let parts = self.catalogue.runs(tenant, Content::Index(SeriesKind::Groups)).iter();
-        let new_parts = Vec::from_iter(parts.filter(|part| part.last_checkpoint > checkpoint));
+        let new_parts: Vec<_> = parts.filter(|part| part.last_checkpoint > checkpoint).collect();
         if let Some(checkpoint) = new_parts.iter().map(|part| part.last_checkpoint).max() {
             self.add_fields_of_parts(&new_parts, &mut names).await?;
             self.index_cache.keep_fields(tenant, KnownFields { names: names.clone(), checkpoint });
@@ -55,7 +59,9 @@ impl View {
     ) {
         let pending = self.head.for_tenant(tenant).map(|batch| &batch.pending_index);
         for index in pending.filter(|index| index.has_groups_on(days)) {
-            index.label_fields().for_each(|name| add(name, names));
+            for name in index.label_fields() {
+                add(name, names);
+            }
         }
     }
 
@@ -66,7 +72,9 @@ impl View {
     ) -> tributary_disk::Result<()> {
         for parts in parts.chunks(PARTS_PER_READ) {
             for directory in self.directories(parts).await? {
-                directory.fields().iter().for_each(|field| add(&field.name, names));
+                for field in directory.fields() {
+                    add(&field.name, names);
+                }
             }
         }
         self.charge(names.iter().map(String::len).sum())

@@ -18,21 +18,22 @@ use crate::group_selector::GroupSelector;
 use crate::run::{Run, SeriesKind};
 use crate::shard::model::view::View;
 
-/// Operation sums are read for at least so many days in a row. The index of a month names each
-/// operation in up to four shards, so the label sets of fewer days take no longer.
+/// The minimum number of consecutive days for which operation sums are read. The index of a month
+/// names each operation in up to four shards, so the label sets of fewer days take no longer.
 const MIN_DAYS: i64 = 3;
 
-/// The most ranges for which a search returns operation sums. A group can be found once for each
-/// range, and once for each gap between two.
+/// The maximum number of ranges for which a search returns operation sums. A group can be found
+/// once for each range, and once for each gap between two.
 const MAX_RANGES: usize = 8;
 
 /// The width of the widest windows.
 const HOUR_MS: i64 = 3_600_000;
 
-/// What a query needs to know about the times of windows.
+/// The precision with which a query needs to know the times of windows.
 #[derive(Clone, Copy, Debug)]
 pub struct Precision<'a> {
-    /// See [`WindowRequest::cuts_ms`](crate::WindowRequest::cuts_ms).
+    /// The times that no sum may span, in ascending order. See
+    /// [`WindowRequest::cuts_ms`](crate::WindowRequest::cuts_ms).
     pub cuts_ms: &'a [i64],
     /// How long a series has samples after its last window.
     pub idle_ms: i64,
@@ -88,10 +89,10 @@ impl View {
         let near_deletes = self.near_deletes(tenant, idle_ms);
         let in_head = self.days_in_head(tenant);
         let mut ranges = Vec::<TimeRange>::new();
-        let days = Day::of(whole_days.from_ms + 1)..=Day::of(whole_days.to_ms);
+        let days = Day::containing(whole_days.from_ms + 1)..=Day::containing(whole_days.to_ms);
         // Only days with data are looked at, since a query may cover thousands of years.
-        let parts = self.catalogue.parts_of(tenant, SeriesKind::Groups, &days);
-        let mut with_data = BTreeSet::from_iter(parts.iter().map(Run::day));
+        let parts = self.catalogue.index_parts(tenant, SeriesKind::Groups, &days);
+        let mut with_data: BTreeSet<_> = parts.iter().map(Run::day).collect();
         with_data.extend(in_head.range(days));
         let mut follows_sums = false;
         for day in with_data {
@@ -121,7 +122,7 @@ impl View {
             from_ms: time_ms.saturating_sub(idle_ms.max(HOUR_MS)),
             to_ms: time_ms.saturating_add(HOUR_MS),
         };
-        let deleted = self.deletes.ranges_of_groups(tenant).into_iter();
+        let deleted = self.deletes.deleted_group_ranges(tenant).into_iter();
         deleted.flat_map(|range| [around(range.from_ms), around(range.to_ms)]).collect()
     }
 
@@ -130,7 +131,8 @@ impl View {
         let mut days = BTreeSet::new();
         for batch in self.head.for_tenant(tenant) {
             for windows in &batch.layouts {
-                let extent = Day::of(windows.first_end.0)..=Day::of(windows.last_end.0);
+                let extent =
+                    Day::containing(windows.first_end.0)..=Day::containing(windows.last_end.0);
                 days.extend(batch.ingested.days().filter(|day| extent.contains(day)));
             }
         }
@@ -139,7 +141,7 @@ impl View {
 
     /// Whether a day has operation sums that equal its runs of label sets.
     fn has_current_sums(&self, tenant: &Tenant, day: Day) -> bool {
-        let parts = self.catalogue.fewest_parts_of(tenant, SeriesKind::Operations, &(day..=day));
+        let parts = self.catalogue.fewest_index_parts(tenant, SeriesKind::Operations, &(day..=day));
         let version = parts.iter().map(|part| part.version).min();
         version >= Some(self.catalogue.last_change(tenant, day.range(), &self.deletes))
     }

@@ -46,15 +46,15 @@ impl View {
         let month_ms = self.cutoffs(tenant).month_ms();
         let is_expired =
             |run: &&Run| matches!(run.content, Content::Deltas { .. }) && run.start_ms < month_ms;
-        let runs = self.catalogue.runs_of_groups(tenant).flatten().filter(is_expired);
-        let slices = Vec::from_iter(runs.flat_map(Slice::coarsest));
+        let runs = self.catalogue.group_runs(tenant).flatten().filter(is_expired);
+        let slices: Vec<_> = runs.flat_map(Slice::coarsest).collect();
         let page = self.entry_reader().page(&slices, first_id, EXPIRY_PAGE_CHUNKS).await;
         let page = page.map_err(|error| self.damage.note(error))?;
         let mut ids = Vec::new();
-        for (id, slice, _) in &page.entries {
-            let tombstones = self.deletes.of(tenant, SeriesRef::Group(GroupId(*id)));
-            if !tombstones.have_expired(slices[*slice].run) {
-                ids.push(GroupId(*id));
+        for entry in &page.entries {
+            let tombstones = self.deletes.for_series(tenant, SeriesRef::Group(GroupId(entry.id)));
+            if !tombstones.have_expired(slices[entry.slice].run) {
+                ids.push(GroupId(entry.id));
             }
         }
         ids.dedup();
@@ -68,9 +68,9 @@ impl View {
         groups: &[GroupId],
         is_wanted: impl Fn(&Run) -> bool,
     ) -> tributary_disk::Result<Vec<bool>> {
-        let runs = self.catalogue.runs_of_groups(tenant).flatten().filter(|run| is_wanted(run));
-        let slices = Vec::from_iter(runs.flat_map(Slice::coarsest));
-        let ids = Vec::from_iter(groups.iter().map(|id| id.0));
+        let runs = self.catalogue.group_runs(tenant).flatten().filter(|run| is_wanted(run));
+        let slices: Vec<_> = runs.flat_map(Slice::coarsest).collect();
+        let ids: Vec<_> = groups.iter().map(|id| id.0).collect();
         let found = self.entry_reader().contains(&slices, &ids).await;
         let found = found.map_err(|error| self.damage.note(error))?;
         let is_in_head = |id: &GroupId| self.head.has(tenant, SeriesRef::Group(*id));

@@ -10,13 +10,14 @@ use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
 use crate::family::samples::{self, Part};
 use crate::run::Content;
-use crate::shard::model::entries::{EntryReader, FoundEntry};
+use crate::shard::model::entries::{EntryReader, FoundEntry, ReadPage};
 use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::tombstones::WriteVersion;
 use crate::shard::model::view::View;
 
-/// The size that a float has in a query, with its time.
+/// The memory that a float sample takes in a query, with its time, in bytes.
 const FLOAT_BYTES: usize = size_of::<(i64, f64)>();
+/// The number of bytes that a read accumulates before it charges them to the budget.
 const CHARGED_AT_ONCE_BYTES: usize = 64 << 10;
 
 impl View {
@@ -30,18 +31,21 @@ impl View {
         to_ms: i64,
     ) -> tributary_disk::Result<Vec<Vec<Point>>> {
         let mut histories = vec![Vec::new(); series.len()];
-        let tombstones = series.iter().map(|id| self.deletes.of(tenant, SeriesRef::Series(*id)));
-        let tombstones: Vec<_> = tombstones.collect();
+        let tombstones: Vec<_> = series
+            .iter()
+            .map(|id| self.deletes.for_series(tenant, SeriesRef::Series(*id)))
+            .collect();
         let from_ms = from_ms.max(self.cutoffs(tenant).samples_ms);
         if from_ms >= to_ms {
             return Ok(histories);
         }
         let times = from_ms + 1..=to_ms;
         let slices = self.catalogue.slices(tenant, Content::Samples, TimeRange { from_ms, to_ms });
-        let ids = Vec::from_iter(series.iter().map(|id| id.0));
+        let ids: Vec<_> = series.iter().map(|id| id.0).collect();
         let mut points = Vec::new();
         let mut uncharged = 0;
-        for (first, ids, slices) in Vec::from_iter(EntryReader::pages(&slices, &ids)) {
+        let pages: Vec<_> = EntryReader::pages(&slices, &ids).collect();
+        for ReadPage { first, ids, slices } in pages {
             for FoundEntry { series, slice, value } in self.find_entries(slices, ids).await? {
                 let slice = slices[slice];
                 let damaged =
@@ -88,8 +92,8 @@ impl View {
         Ok(histories)
     }
 
-    /// Decodes a part, and charges its histograms. The outer error says that the budget has ended
-    /// the read, which says nothing about the part.
+    /// Decodes a part of an entry, and charges its histograms to the budget. The outer error means
+    /// that the budget has ended the read, and the inner one that the part is damaged.
     fn decode_part(
         &self,
         part: Part<'_>,

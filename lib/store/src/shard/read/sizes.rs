@@ -10,7 +10,8 @@ use crate::family::{self, DAY, DAY_MS, HOUR, Tier};
 use crate::run::{Content, Run, RunList, SeriesKind, Stream};
 use crate::shard::model::view::View;
 
-/// The approximate bytes of one day, by the retention after which they are freed.
+/// The approximate disk space of one day's data in bytes, divided by the retention setting that
+/// frees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DayBytes {
     pub raw: u64,
@@ -40,7 +41,7 @@ impl View {
 
     /// The approximate size of the runs of all tenants and of the head, in bytes.
     pub async fn total_bytes(&self) -> tributary_disk::Result<u64> {
-        let bytes: u64 = self.catalogue.sizes().map(|(.., stored_bytes)| stored_bytes).sum();
+        let bytes: u64 = self.catalogue.sizes().map(|(_, size)| size.stored_bytes).sum();
         Ok((bytes as f64 * self.compression().await?) as u64 + self.head.bytes() as u64)
     }
 
@@ -52,14 +53,14 @@ impl View {
         let compression = self.compression().await?;
         let tenants = self.catalogue.tenants();
         Ok(tenants
-            .map(|tenant| (tenant.clone(), self.daily_bytes_of(tenant, compression)))
+            .map(|tenant| (tenant.clone(), self.tenant_daily_bytes(tenant, compression)))
             .collect())
     }
 
-    fn daily_bytes_of(&self, tenant: &Tenant, compression: f64) -> BTreeMap<i64, DayBytes> {
+    fn tenant_daily_bytes(&self, tenant: &Tenant, compression: f64) -> BTreeMap<i64, DayBytes> {
         let mut days = BTreeMap::<i64, DayBytes>::new();
         for run in self.catalogue.lists(tenant).flat_map(RunList::iter) {
-            let starts = Vec::from_iter(DAY.starts(run.extent()));
+            let starts: Vec<_> = DAY.starts(run.extent()).collect();
             let share = compression / starts.len() as f64;
             for start_ms in starts {
                 days.entry(start_ms.div_euclid(DAY_MS)).or_default().add_run(&run, share);
@@ -68,7 +69,8 @@ impl View {
         days
     }
 
-    /// The share of their bytes that runs take once RocksDB has compressed them.
+    /// The compression ratio of RocksDB: the size of the archived runs on disk, divided by their
+    /// uncompressed size. It is 1 if that cannot be measured.
     async fn compression(&self) -> tributary_disk::Result<f64> {
         let archived_bytes = |(_, list): (_, &RunList)| {
             let recent = list.recent().iter().filter(|run| run.rows().is_archived);
@@ -81,14 +83,15 @@ impl View {
     }
 }
 
-/// A smaller archive says nothing about compression, as much of it may still be in a memtable.
+/// The minimum size of the archive on disk from which its compression is measured, in bytes. Much
+/// of a smaller archive may still be in a memtable.
 const MIN_MEASURED_BYTES: u64 = 1 << 20;
 
 /// About the size of a label set's sum over an hour with few windows, in bytes.
 const HOUR_SUM_BYTES: u64 = 20;
 
-/// The most that the hours will take which are made of a final run without such sums. It is 0 for
-/// all other runs.
+/// An upper estimate of the size of the hourly rollups that will be made from a final run without
+/// hourly sums. It is 0 for all other runs.
 fn unsummed_hours_bytes(run: &Run) -> u64 {
     let is_deltas = matches!(run.content, Content::Deltas { .. });
     let lacks_sums =
@@ -102,15 +105,16 @@ impl DayBytes {
     fn add_run(&mut self, run: &Run, share: f64) {
         for stream in run.streams() {
             let bytes = run.stream_bytes[stream as usize];
-            let of_hours =
+            let hours_bytes =
                 if stream == Stream::Values { bytes.min(unsummed_hours_bytes(run)) } else { 0 };
-            self.hours += (of_hours as f64 * share) as u64;
-            *self.of(run, stream) += ((bytes - of_hours) as f64 * share) as u64;
+            self.hours += (hours_bytes as f64 * share) as u64;
+            *self.field_for(run, stream) += ((bytes - hours_bytes) as f64 * share) as u64;
         }
     }
 
-    /// The field for a stream. Sums by the hour stand for the hours that will be made of a run.
-    fn of(&mut self, run: &Run, stream: Stream) -> &mut u64 {
+    /// The field that counts a stream of a run. Sums by the hour stand for the hourly rollups that
+    /// will be made from the run.
+    fn field_for(&mut self, run: &Run, stream: Stream) -> &mut u64 {
         match run.content {
             Content::Samples | Content::Index(SeriesKind::Series) => &mut self.samples,
             Content::Exemplars => &mut self.exemplars,
@@ -136,13 +140,13 @@ mod tests {
         let content = Content::Deltas { kind: SeriesKind::Groups, layout: LayoutId(1), tier };
         let mut run = Run { level: FINAL_LEVEL, entries: 10, ..Run::new(1, content, 0, 1) };
         run.include_times(1, run.period().to_ms);
-        let mut day_of = |bytes| {
+        let mut raw_and_hours = |bytes| {
             run.stream_bytes[Stream::Values as usize] = bytes;
             let mut day = DayBytes::default();
             day.add_run(&run, 1.0);
             (day.raw, day.hours)
         };
-        assert_eq!(day_of(500), (0, 500));
-        assert_eq!(day_of(5000), (3400, 1600));
+        assert_eq!(raw_and_hours(500), (0, 500));
+        assert_eq!(raw_and_hours(5000), (3400, 1600));
     }
 }

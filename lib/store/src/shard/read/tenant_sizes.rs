@@ -11,21 +11,22 @@ pub struct TenantSizes(BTreeMap<Tenant, TenantSize>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TenantSize {
-    /// Its parts of the heads and of the catalogues.
+    /// The memory of the tenant's parts of the heads and of the catalogues.
     pub memory_bytes: u64,
-    /// Its runs, before RocksDB compresses them.
+    /// The size of the tenant's runs, before RocksDB compresses them.
     pub stored_bytes: u64,
 }
 
 impl TenantSizes {
-    /// It reads nothing from the disk, and its time does not grow with the age of the data.
+    /// Adds up each tenant's sizes over some shards. It reads nothing from the disk, and its time
+    /// does not grow with the age of the data.
     pub fn of(views: &[View]) -> Self {
         let mut sizes = BTreeMap::<Tenant, TenantSize>::new();
         for view in views {
-            for (tenant, memory_bytes, stored_bytes) in view.catalogue.sizes() {
+            for (tenant, in_catalogue) in view.catalogue.sizes() {
                 let size = sizes.entry(tenant.clone()).or_default();
-                size.memory_bytes += memory_bytes as u64;
-                size.stored_bytes += stored_bytes;
+                size.memory_bytes += in_catalogue.memory_bytes as u64;
+                size.stored_bytes += in_catalogue.stored_bytes;
             }
             for (tenant, bytes) in view.head.sizes() {
                 sizes.entry(tenant.clone()).or_default().memory_bytes += bytes as u64;

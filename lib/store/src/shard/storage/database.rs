@@ -21,7 +21,8 @@ use tributary_disk::{
 use crate::family;
 use crate::shard::model::damage::Damage;
 
-/// A test write, in bytes about as large as what opening the families writes.
+/// The bytes that are written to test whether the disk works again. They are about as many as
+/// opening the column families writes.
 const TEST_WRITE: &[u8] = &[0; 64 << 10];
 
 pub(crate) struct Database {
@@ -69,7 +70,7 @@ impl Database {
         Ok(())
     }
 
-    /// Frees the disk space of a deleted range. Nothing depends on the result.
+    /// Frees the disk space of a deleted range. Correctness does not depend on the result.
     pub(crate) async fn reclaim(&self, deleted: DeletedRange) -> tributary_disk::Result<bool> {
         self.families()?.reclaim(deleted).await
     }
@@ -78,8 +79,8 @@ impl Database {
         self.families()?.close_idle_files().await
     }
 
-    /// Writes the database into the new folder `dir`. It is flushed first, so this can fail as a
-    /// flush does.
+    /// Exports the database into the new folder `dir`. The database is flushed first, so this can
+    /// fail as a flush does.
     pub(crate) async fn export(&mut self, dir: &str) -> tributary_disk::Result<()> {
         let exported = self.families()?.export(dir).await;
         self.record(exported)

@@ -16,10 +16,11 @@ use crate::shard::model::entries::EntryReader;
 use crate::shard::model::head::Head;
 use crate::shard::model::index_cache::IndexCache;
 use crate::shard::model::ingested_samples::IngestedSamples;
+use crate::shard::model::layouts::Layouts;
 use crate::shard::model::options::ShardOptions;
 use crate::shard::model::producers::Producers;
 use crate::shard::model::tombstones::TombstoneSet;
-use crate::shard::model::view::{Layouts, View, ViewData};
+use crate::shard::model::view::{View, ViewData};
 use crate::shard::storage::database::Database;
 
 /// A shard as of its last checkpoint.
@@ -32,8 +33,8 @@ pub(crate) struct LoadedShard {
     pub(crate) deletes: Arc<TombstoneSet>,
 }
 
-/// Loads a shard's metadata. `memory`: the current view, if a running shard reopens its database.
-/// Then cutoffs and layouts are taken from it.
+/// Loads a shard's metadata. `memory` is the current view if a running shard reopens its database.
+/// Cutoffs and layouts are then taken from that view.
 pub(crate) async fn load(
     database: &Database,
     options: &ShardOptions,
@@ -82,7 +83,9 @@ pub(crate) async fn load(
         layouts_used_ms = (*memory.layouts_used_ms).clone();
     }
     let all_deletes = Arc::new(deletes.clone());
-    cutoffs.iter().for_each(|(tenant, cutoffs)| deletes.remove_expired(tenant, *cutoffs));
+    for (tenant, cutoffs) in &cutoffs {
+        deletes.remove_expired(tenant, *cutoffs);
+    }
     let mut catalogue = Arc::new(catalogue);
     catalogue.pack();
     let view = View::new(ViewData {

@@ -20,10 +20,13 @@ use tributary_wal::streams::{StreamId, StreamsHandle};
 
 use crate::number::{self, Found};
 
+/// The location of one version of a shard's data: a folder and a log stream, which carry the same
+/// number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     shard: ShardId,
-    /// Wraps around to 0: few numbers are in use at a time.
+    /// The number of the folder and the stream. It wraps around to 0, since few numbers are in use
+    /// at a time.
     number: u16,
 }
 
@@ -61,13 +64,13 @@ impl Place {
         Ok(place)
     }
 
-    /// Makes this the shard's current data, also after a restart. After an error it may or may not
-    /// be.
+    /// Makes this place the shard's current data, durably. After an error it is unknown whether the
+    /// change has taken effect.
     pub(crate) async fn make_current(self, disk: &dyn Disk) -> tributary_disk::Result<()> {
         number::write(disk, &self.current_file(), self.number).await
     }
 
-    /// The folders of all shards.
+    /// Lists the places of all shards that have a folder on disk.
     pub(crate) async fn all(disk: &dyn Disk) -> tributary_disk::Result<Vec<Place>> {
         let names = disk.list(DIR).await?;
         Ok(names.iter().filter_map(|name| Place::parse(name)).collect())
@@ -88,7 +91,7 @@ impl Place {
         if number == 0 { format!("{DIR}/{shard:05}") } else { format!("{DIR}/{shard:05}.{number}") }
     }
 
-    /// The folder in which the files of an import gather. It outlives a failed attempt.
+    /// The folder into which the files of an import are copied. It outlives a failed attempt.
     pub(crate) fn partial_dir(self) -> String {
         format!("{DIR}/{:05}.partial", self.shard.0)
     }
@@ -98,7 +101,7 @@ impl Place {
         Ok(disk.list(DIR).await?.iter().any(|name| format!("{DIR}/{name}") == dir))
     }
 
-    /// Makes the folder of a complete import that of this place.
+    /// Renames the folder of a complete import to the folder of this place.
     pub(crate) async fn adopt_partial(self, disk: &dyn Disk) -> tributary_disk::Result<()> {
         disk.rename(&self.partial_dir(), &self.dir()).await?;
         disk.sync_dir(DIR).await
@@ -115,8 +118,8 @@ impl Place {
     /// Deletes the shard's other folders and log streams. Must be called at start, when there are
     /// no queries. What cannot be deleted is tried again at the next start.
     pub(crate) async fn remove_others(self, disk: &dyn Disk, streams: &StreamsHandle) {
-        let of_shard = |stream: &StreamId| stream.0 as u16 == self.shard.0;
-        for stream in streams.reader().streams().into_iter().filter(of_shard) {
+        let belongs_to_shard = |stream: &StreamId| stream.0 as u16 == self.shard.0;
+        for stream in streams.reader().streams().into_iter().filter(belongs_to_shard) {
             if stream != self.stream()
                 && let Err(error) = streams.drop_lazily(stream).await
             {

@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct ClosedShard {
     context: Context,
     storage: ShardStorage,
-    /// `None` if the shard is absent.
+    /// Why the shard has failed. `None` if it is absent from this node.
     failure: Option<ShardFailure>,
     /// The path of the shard's folder. Views that queries still hold share it.
     dir: Arc<str>,
@@ -42,14 +42,15 @@ pub(crate) struct Reopened {
     pub(crate) context: Context,
     pub(crate) storage: ShardStorage,
     pub(crate) opened: OpenShard,
-    /// The caller that had the data replaced, if any.
+    /// The channel to the caller that had the data replaced, if there is one.
     pub(crate) waiter: Option<ReplaceReply>,
 }
 
 type ReplaceReply = oneshot::Sender<Result<(), ExportError>>;
 
 impl ClosedShard {
-    /// Without an `error`, the shard is absent.
+    /// Makes a closed shard, and publishes its state. With an `error` the shard has failed, and
+    /// without one it is absent.
     pub(crate) fn new(
         context: Context,
         storage: ShardStorage,
@@ -122,7 +123,7 @@ impl ClosedShard {
                     }
                 }
                 request = self.context.requests.recv() => {
-                    if let Some((opened, waiter)) = self.answer(request?).await {
+                    if let Some((opened, waiter)) = self.handle_request(request?).await {
                         break (opened, Some(waiter));
                     }
                 }
@@ -136,23 +137,23 @@ impl ClosedShard {
 
     /// Answers a request, or replaces the shard's data. Replies may fail, since a caller may have
     /// gone away.
-    async fn answer(&mut self, request: ShardRequest) -> Option<(OpenShard, ReplaceReply)> {
+    async fn handle_request(&mut self, request: ShardRequest) -> Option<(OpenShard, ReplaceReply)> {
         let shard = self.context.options.shard;
         let reason = self.failure.as_ref().map_or(NOT_HERE.to_owned(), ToString::to_string);
         let unavailable = ProposeError::Unavailable { shard, reason };
         match request {
-            ShardRequest::Apply(request) => drop(request.answer.send(Err(unavailable))),
-            ShardRequest::Export(export) => drop(export.answer.send(Err(unavailable))),
+            ShardRequest::Apply(request) => drop(request.reply.send(Err(unavailable))),
+            ShardRequest::Export(export) => drop(export.reply.send(Err(unavailable))),
             ShardRequest::Scrub(_, waiter) => drop(waiter.send(Err(unavailable))),
             ShardRequest::Discard => self.discard().await,
             // A closed shard holds nothing in memory, so there is nothing to write.
             ShardRequest::LogIsFull | ShardRequest::LogIsDamaged(_) => {}
             ShardRequest::Checkpoint(waiter) => drop(waiter.send(Ok(()))),
             ShardRequest::AwaitCompaction(waiter) => _ = waiter.send(()),
-            ShardRequest::Replace(ReplaceShard { import, metadata, answer }) => {
+            ShardRequest::Replace(ReplaceShard { import, metadata, reply }) => {
                 match self.storage.replace(import, metadata, self.dir.clone()).await {
-                    Ok(opened) => return Some((opened, answer)),
-                    Err(error) => drop(answer.send(Err(error))),
+                    Ok(opened) => return Some((opened, reply)),
+                    Err(error) => drop(reply.send(Err(error))),
                 }
                 if self.failure.is_none() {
                     self.publish(None, None);

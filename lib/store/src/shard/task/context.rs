@@ -18,7 +18,7 @@ pub(crate) struct Context {
     pub(crate) requests: mpsc::Receiver<ShardRequest>,
     pub(crate) published: watch::Sender<PublishedView>,
     pub(crate) replica: watch::Sender<Option<ReplicaState>>,
-    /// Limits how many writers of the store work at one time.
+    /// The permits that limit how many writers of the store work at the same time.
     pub(crate) permits: Budget,
     pub(crate) metrics: Arc<StoreMetrics>,
     pub(crate) consensus: Arc<dyn Consensus>,

@@ -19,11 +19,12 @@ use crate::shard::task::request::{
     stopped,
 };
 
-/// Most memory that queued commands of one shard may take, in bytes. A larger command is queued
-/// alone.
+/// The maximum memory of one shard's queued commands, in bytes. A larger command is queued alone.
 const MAX_QUEUE_BYTES: usize = 16 << 20;
 /// Memory of a queued command without its payload, in bytes.
 const COMMAND_BYTES: usize = 256;
+
+/// A cheap handle through which other tasks send requests to one shard, and get its current view.
 #[derive(Clone)]
 pub struct ShardHandle {
     shard: ShardId,
@@ -61,41 +62,41 @@ impl ShardHandle {
         &self.requests
     }
 
-    /// Waits for space in the queue, then for the acknowledgement. Dropping the future does not
-    /// withdraw the command.
+    /// Proposes a command: waits for capacity in the queue, then for the acknowledgement. Dropping
+    /// the future does not withdraw the command.
     pub(crate) async fn propose(&self, command: TimestampedCommand) -> Result<Ack, ProposeError> {
         self.enqueue(command).await.await
     }
 
-    /// Waits until the command has its place in the queue. Returns the wait for its acknowledgement.
+    /// Waits until the command is in the queue. Returns a future for its acknowledgement.
     pub(crate) async fn enqueue(
         &self,
         command: TimestampedCommand,
     ) -> impl Future<Output = Result<Ack, ProposeError>> + use<> {
         let bytes = COMMAND_BYTES + payload_bytes(&command.command);
         let _queue_permit = self.queue_bytes.acquire(bytes).await;
-        let (answer, answered) = oneshot::channel();
-        let proposal = Proposal { command, answer, _queue_permit };
-        // If the store has stopped, this drops the sender of the answer.
+        let (reply, replied) = oneshot::channel();
+        let proposal = Proposal { command, reply, _queue_permit };
+        // If the store has stopped, this drops the sender of the reply.
         let _ = self.proposals.send(ProposerRequest::Proposal(proposal)).await;
         let shard = self.shard;
-        async move { answered.await.map_err(|_| stopped(shard))? }
+        async move { replied.await.map_err(|_| stopped(shard))? }
     }
 
-    /// Writes everything as rows that was proposed before this call.
+    /// Writes a checkpoint with everything that was proposed before this call.
     pub async fn checkpoint(&self) -> Result<(), ProposeError> {
         self.ask_task(ShardRequest::Checkpoint).await?
     }
 
-    /// Deletes matching data that was proposed before this call. Returns `Duplicate` if the delete
-    /// was applied under this id.
+    /// Deletes matching data that was proposed before this call. Returns `Duplicate` if a delete
+    /// with this id has already been applied.
     pub async fn delete(&self, deletion: Arc<DeleteRequest>) -> Result<Ack, ProposeError> {
         // If this fails, the proposer searches itself and returns the error.
         let candidates = match self.view() {
             Some(Ok(view)) => view.find_delete_candidates(&deletion).await.ok(),
             Some(Err(_)) | None => None,
         };
-        self.ask(|answer| ProposerRequest::Delete(deletion, candidates, answer)).await?
+        self.ask(|reply| ProposerRequest::Delete(deletion, candidates, reply)).await?
     }
 
     /// Expires those of the given groups of which no data is retained.
@@ -104,12 +105,12 @@ impl ShardHandle {
         tenant: Tenant,
         groups: Vec<GroupId>,
     ) -> Result<Ack, ProposeError> {
-        self.ask(|answer| ProposerRequest::ExpireSeries(tenant, groups, answer)).await?
+        self.ask(|reply| ProposerRequest::ExpireSeries(tenant, groups, reply)).await?
     }
 
     /// Checks a page of rows for damage, once the writer has no more urgent work.
     pub(crate) async fn scrub(&self, cursor: ScrubCursor) -> Result<ScrubPage, ProposeError> {
-        self.ask_task(|answer| ShardRequest::Scrub(cursor, answer)).await?
+        self.ask_task(|reply| ShardRequest::Scrub(cursor, reply)).await?
     }
 
     /// Writes a checkpoint, and waits until no step of compaction is due.
@@ -121,15 +122,16 @@ impl ShardHandle {
     /// Writes an export into the new folder `dir`. It contains at least everything acknowledged
     /// before this call. Returns the checkpoint that it contains.
     pub(crate) async fn export(&self, dir: String) -> Result<CheckpointRow, ProposeError> {
-        self.ask_task(|answer| ShardRequest::Export(ExportRequest { dir, answer })).await?
+        self.ask_task(|reply| ShardRequest::Export(ExportRequest { dir, reply })).await?
     }
 
-    /// Has the shard's task handle a request after everything that was proposed before.
+    /// Sends a request to the shard's task, which handles it after everything that was proposed
+    /// before, and waits for the reply.
     async fn ask_task<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<T>) -> ShardRequest,
     ) -> Result<T, ProposeError> {
-        self.ask(|answer| ProposerRequest::Forward(request(answer))).await
+        self.ask(|reply| ProposerRequest::Forward(request(reply))).await
     }
 
     async fn ask<T>(

@@ -27,7 +27,7 @@ pub(crate) enum Shard {
 /// The channels through which other tasks use a shard.
 pub(crate) struct ShardChannels {
     pub(crate) handle: ShardHandle,
-    /// For the shard's proposer.
+    /// The queue from which the shard's proposer reads.
     pub(crate) proposals: mpsc::Receiver<ProposerRequest>,
     pub(crate) replica_state: watch::Receiver<Option<ReplicaState>>,
 }
@@ -81,7 +81,9 @@ impl Shard {
     fn reopened(Reopened { context, storage, opened, waiter }: Reopened) -> Shard {
         let service = ShardService::new(context, storage, opened);
         // The caller finds the shard open when it gets the reply.
-        waiter.map(|waiter| waiter.send(Ok(())));
+        if let Some(waiter) = waiter {
+            let _ = waiter.send(Ok(()));
+        }
         Shard::Open(Box::new(service))
     }
 }

@@ -31,21 +31,24 @@ use crate::shard::task::request::{
     NOT_HERE, Proposal, ProposerRequest, ShardRequest, payload_bytes,
 };
 
-/// How often a search for expired series is repeated because of other nodes' entries.
+/// The maximum number of searches for expired series, which are repeated when other nodes' entries
+/// come between a search and its command.
 const EXPIRE_ATTEMPTS: usize = 8;
 
-/// Puts entries into the logs of shards, in an order on which their replicas agree.
+/// The interface to consensus (Raft), which puts entries into the logs of shards in an order on
+/// which their replicas agree.
 #[async_trait]
 pub trait Consensus: Send + Sync + 'static {
     /// Proposes an entry with these encoded commands, and waits until this node has applied it.
-    /// Returns the answer to each command. After an error, the commands may or may not be applied.
+    /// Returns the response to each command. After an error, the commands may or may not be
+    /// applied.
     async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError>;
 
-    /// Waits until this node has applied all entries that were acknowledged before. Returns false
-    /// if it has no replica that could.
+    /// Waits until this node has applied all entries of the shard that were acknowledged before the
+    /// call. Returns false if the node has no replica that could catch up.
     async fn caught_up(&self, shard: ShardId) -> Result<bool, ProposeError>;
 
-    /// Deletes data of a shard that this node cannot read.
+    /// Has another node apply a delete to a shard that this node cannot read.
     async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer;
 
     /// Whether the cluster has other nodes, from which lost data can be copied.
@@ -62,7 +65,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// of them could apply.
     fn is_skipped(&self, shard: ShardId, entry: EntryId) -> bool;
 
-    /// Waits until an operator has decided that.
+    /// Waits until an operator has decided to skip this entry: see
+    /// [`is_skipped`](Self::is_skipped).
     async fn await_skipped(&self, shard: ShardId, entry: EntryId);
 
     /// Whether shards may write operation sums, which release 0.1.0 cannot read.
@@ -72,6 +76,8 @@ pub trait Consensus: Send + Sync + 'static {
     fn watermark_delay(&self) -> Duration;
 }
 
+/// The task that gathers a shard's commands into log entries (group commit), and proposes one entry
+/// at a time.
 pub(crate) struct Proposer {
     pub(crate) shard: ShardId,
     pub(crate) requests: mpsc::Receiver<ProposerRequest>,
@@ -79,23 +85,24 @@ pub(crate) struct Proposer {
     pub(crate) published: watch::Receiver<PublishedView>,
     pub(crate) consensus: Arc<dyn Consensus>,
     pub(crate) metrics: Arc<StoreMetrics>,
-    /// Time of the next warning that commands are rejected.
+    /// The earliest time for the next warning that commands are rejected.
     pub(crate) next_warning: Instant,
 }
 
-/// An entry ends with the command that reaches this size in bytes before compression, so that it
-/// can be sent to replicas quickly.
+/// The target size of an entry in bytes, before compression. An entry ends with the command that
+/// reaches it, so that it can be sent to replicas quickly.
 const ENTRY_BYTES: usize = 512 << 10;
 const NO_DISK_SPACE: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
-/// Most commands in an entry.
+/// The maximum number of commands in an entry.
 const ENTRY_COMMANDS: usize = 256;
-/// Batches wait for others only this fraction of the time that watermarks do. An edge that flushes
-/// every second has to get ahead of its backlog.
+/// How many times shorter a batch waits for other commands than a watermark does. An edge that
+/// flushes every second has to get ahead of its backlog.
 const BATCH_DELAY_DIVISOR: u32 = 4;
-/// A batch that arrives this long after its watermark is part of a backlog, and does not wait.
+/// The delay after its watermark from which a batch counts as part of a backlog. Such a batch does
+/// not wait for other commands.
 const BACKLOG_AGE_MS: i64 = 30_000;
-/// Least time between two warnings that commands are rejected. Edges propose them again every few
-/// seconds.
+/// The minimum time between two warnings that commands are rejected. Edges propose them again every
+/// few seconds.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Proposer {
@@ -114,7 +121,7 @@ impl Proposer {
             // A caller may have gone away; it will propose its command again.
             match request {
                 ProposerRequest::Proposal(proposal) if self.lacks_disk_space_for(&proposal) => {
-                    let _ = proposal.answer.send(Err(self.unavailable(&NO_DISK_SPACE)));
+                    let _ = proposal.reply.send(Err(self.unavailable(&NO_DISK_SPACE)));
                 }
                 ProposerRequest::Proposal(first) => next = self.propose_waiting(first).await,
                 ProposerRequest::Delete(deletion, candidates, waiter) => {
@@ -128,19 +135,19 @@ impl Proposer {
         }
     }
 
-    /// Proposes a command together with others that wait. Returns a request that does not fit into
-    /// the entry.
+    /// Proposes a command in one entry together with others that are waiting. Returns the request
+    /// that did not fit into the entry, if there was one.
     async fn propose_waiting(&mut self, first: Proposal) -> Option<ProposerRequest> {
         let mut w = Writer::new();
         let mut waiting = Vec::new();
         let mut next = None;
         let mut is_full = is_alone(&first.command.command);
         let delay = self.consensus.watermark_delay();
-        let mut deadline = deadline_of(&first, delay);
+        let mut deadline = batching_deadline(&first, delay);
         let mut bytes = payload_bytes(&first.command.command);
         is_full |= bytes >= ENTRY_BYTES;
         off_runtime_if_large(bytes, || push_command(&first.command, &mut w));
-        waiting.push((first.answer, first._queue_permit));
+        waiting.push((first.reply, first._queue_permit));
         while !is_full && let Some(request) = self.next_request(deadline).await {
             match request {
                 ProposerRequest::Proposal(proposal)
@@ -148,10 +155,10 @@ impl Proposer {
                         && payload_bytes(&proposal.command.command) < ENTRY_BYTES
                         && !self.lacks_disk_space_for(&proposal) =>
                 {
-                    deadline = deadline.min(deadline_of(&proposal, delay));
+                    deadline = deadline.min(batching_deadline(&proposal, delay));
                     bytes += payload_bytes(&proposal.command.command);
                     push_command(&proposal.command, &mut w);
-                    waiting.push((proposal.answer, proposal._queue_permit));
+                    waiting.push((proposal.reply, proposal._queue_permit));
                 }
                 other => {
                     next = Some(other);
@@ -163,10 +170,10 @@ impl Proposer {
         let commands = waiting.len();
         let shard = self.shard.0;
         let span = debug_span!(target: "tributary::batch", "propose", shard, commands, bytes);
-        let answers = self.propose(w, commands).instrument(span).await;
-        for ((waiter, _queue_permit), answer) in waiting.into_iter().zip(answers) {
-            self.metrics.count(&answer);
-            let _ = waiter.send(answer);
+        let responses = self.propose(w, commands).instrument(span).await;
+        for ((waiter, _queue_permit), reply) in waiting.into_iter().zip(responses) {
+            self.metrics.count(&reply);
+            let _ = waiter.send(reply);
         }
         next
     }
@@ -188,10 +195,10 @@ impl Proposer {
         ) && !self.consensus.has_disk_space(self.shard)
     }
 
-    /// Proposes an entry, and returns the answer to each of its commands.
+    /// Proposes an entry, and returns the response to each of its commands.
     async fn propose(&mut self, commands: Writer, count: usize) -> Vec<Answer> {
         match self.consensus.propose(self.shard, commands.into_bytes().into()).await {
-            Ok(answers) if answers.len() == count => answers,
+            Ok(responses) if responses.len() == count => responses,
             Ok(_) => vec![Err(self.unavailable(&"an operator has skipped the entry")); count],
             Err(error) => {
                 let failure = self.published.borrow().clone().and_then(Result::err);
@@ -246,9 +253,11 @@ impl Proposer {
             let is_own = |tombstone: &&Tombstone| {
                 !tombstone.is_expired_series && tombstone.delete.tenant == deletion.tenant
             };
-            let fits = Limit::DELETES.check(view.deletes.iter().filter(is_own).count() + 1);
-            let shard = self.shard;
-            fits.map_err(|error| ProposeError::Malformed { shard, reason: error.to_string() })?;
+            let deletes = view.deletes.iter().filter(is_own).count() + 1;
+            Limit::DELETES.check(deletes).map_err(|error| ProposeError::Malformed {
+                shard: self.shard,
+                reason: error.to_string(),
+            })?;
         }
         drop(view);
         self.propose_one(ShardCommand::from(delete).into()).await
@@ -266,14 +275,15 @@ impl Proposer {
         Ok(Ack::Duplicate)
     }
 
-    /// Returns false if another node's entry came between the search and the command.
+    /// Expires those of `groups` that still have no retained data. Returns false if another node's
+    /// entry came between the search and the command.
     async fn try_to_expire(
         &mut self,
         tenant: &Tenant,
         groups: &[GroupId],
     ) -> Result<bool, ProposeError> {
         if !self.consensus.caught_up(self.shard).await? {
-            // The others do it.
+            // The nodes that have a replica expire the series.
             return Ok(true);
         }
         let view = self.view()?;
@@ -294,8 +304,8 @@ impl Proposer {
     }
 }
 
-/// Until when a command waits for others to share its entry. `None` if it does not wait.
-fn deadline_of(proposal: &Proposal, watermark_delay: Duration) -> Option<Instant> {
+/// The time until which a command waits for others to share its entry. `None` if it does not wait.
+fn batching_deadline(proposal: &Proposal, watermark_delay: Duration) -> Option<Instant> {
     let TimestampedCommand { command, received_ms } = &proposal.command;
     let ShardCommand::FromEdge(message) = command else { return None };
     let delay = match message {

@@ -12,11 +12,9 @@ use crate::shard::task::shard_storage::OpenShard;
 use crate::shard::task::writer_slot::WriterSlot;
 
 impl ShardService {
-    /// Must be called while the writer is idle.
-    pub(crate) async fn replace(
-        &mut self,
-        ReplaceShard { import, metadata, answer }: ReplaceShard,
-    ) {
+    /// Replaces all data of the shard, and replies to the caller. It must be called while the
+    /// writer is idle.
+    pub(crate) async fn replace(&mut self, ReplaceShard { import, metadata, reply }: ReplaceShard) {
         let dir = Arc::clone(&self.state.view.dir);
         let replaced = match self.storage.replace(import, metadata, dir).await {
             Ok(opened) => {
@@ -26,7 +24,7 @@ impl ShardService {
             Err(error) => Err(error),
         };
         // The caller may have gone away.
-        let _ = answer.send(replaced);
+        let _ = reply.send(replaced);
     }
 
     async fn begin_with(&mut self, OpenShard { writer, state, log }: OpenShard) {

@@ -18,17 +18,18 @@ use crate::shard::task::request::{ApplyRequest, NOT_HERE, ReplaceShard, ShardReq
 /// The state of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaState {
-    /// The stream of its log. It is another one after the shard's data was replaced.
+    /// The stream of the replica's log. It changes when the shard's data is replaced.
     pub stream: StreamId,
     pub applied: LogPosition,
     /// The log position of the last checkpoint. Earlier entries may be purged.
     pub checkpoint: LogPosition,
 }
 
+/// The handle through which the consensus algorithm drives this node's replica of a shard.
 pub struct Replica {
     pub shard: ShardId,
     pub log: StreamsHandle,
-    /// `None` while the shard is absent or has failed.
+    /// The replica's current state. It is `None` while the shard is absent or has failed.
     pub state: watch::Receiver<Option<ReplicaState>>,
     pub(crate) published: watch::Receiver<PublishedView>,
     pub(crate) requests: mpsc::Sender<ShardRequest>,
@@ -41,12 +42,13 @@ impl Replica {
             && self.state.borrow().is_some_and(|state| state.stream == stream)
     }
 
-    /// Has the shard write a checkpoint soon, so that earlier entries can be purged.
+    /// Tells the shard that the log is full. It then writes a checkpoint soon, so that earlier
+    /// entries can be purged.
     pub async fn log_is_full(&self) {
         drop(self.requests.send(ShardRequest::LogIsFull).await);
     }
 
-    /// Has the shard fail, since its log cannot be read.
+    /// Tells the shard that its log cannot be read, which makes the shard fail.
     pub async fn log_is_damaged(&self, reason: String) {
         drop(self.requests.send(ShardRequest::LogIsDamaged(reason)).await);
     }
@@ -58,7 +60,7 @@ impl Replica {
         import: Option<Import>,
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> Result<(), ExportError> {
-        let request = |answer| ShardRequest::Replace(ReplaceShard { import, metadata, answer });
+        let request = |reply| ShardRequest::Replace(ReplaceShard { import, metadata, reply });
         ask(self.shard, &self.requests, request).await?
     }
 
@@ -123,15 +125,15 @@ impl Replica {
         self.requests.is_closed()
     }
 
-    /// Applies the entries of the log up to `until`, or the first of them if they are large.
-    /// Returns the responses to the commands of each. The shard rejects the call if `stream` is not
-    /// its log any more, or for now if it has no free space.
+    /// Applies the entries of the log up to `until`, or only the first few if they are large.
+    /// Returns the responses to the commands of each entry. The shard rejects the call if `stream`
+    /// is not its log any more, or temporarily if its head is full.
     pub async fn apply(
         &self,
         stream: StreamId,
         until: Index,
     ) -> Result<Vec<Vec<Answer>>, ProposeError> {
-        let request = |answer| ShardRequest::Apply(ApplyRequest { stream, until, answer });
+        let request = |reply| ShardRequest::Apply(ApplyRequest { stream, until, reply });
         ask(self.shard, &self.requests, request).await?
     }
 }

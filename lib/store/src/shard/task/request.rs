@@ -22,13 +22,13 @@ pub(crate) enum ProposerRequest {
     Proposal(Proposal),
     Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<Answer>),
     ExpireSeries(Tenant, Vec<GroupId>, oneshot::Sender<Answer>),
-    /// For the shard's task, which gets it after everything that was proposed before.
+    /// A request for the shard's task, which gets it after everything that was proposed before.
     Forward(ShardRequest),
 }
 
 pub(crate) struct Proposal {
     pub(crate) command: TimestampedCommand,
-    pub(crate) answer: oneshot::Sender<Result<Ack, ProposeError>>,
+    pub(crate) reply: oneshot::Sender<Result<Ack, ProposeError>>,
     pub(crate) _queue_permit: Permit,
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum ShardRequest {
     /// The shard fails, since entries that it has not applied cannot be read.
     LogIsDamaged(String),
     Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
-    /// It is answered when no step of compaction is due.
+    /// A request that gets its reply once no step of compaction is due.
     AwaitCompaction(oneshot::Sender<()>),
     Scrub(ScrubCursor, ScrubReply),
     Export(ExportRequest),
@@ -52,29 +52,29 @@ pub(crate) enum ShardRequest {
 pub(crate) struct ApplyRequest {
     pub(crate) stream: StreamId,
     pub(crate) until: Index,
-    pub(crate) answer: oneshot::Sender<Result<Vec<Vec<Answer>>, ProposeError>>,
+    pub(crate) reply: oneshot::Sender<Result<Vec<Vec<Answer>>, ProposeError>>,
 }
 
-/// Copies the shard's files into a folder, after a checkpoint.
+/// A request to export the shard's files into a folder, after a checkpoint.
 pub(crate) struct ExportRequest {
     pub(crate) dir: String,
-    pub(crate) answer: oneshot::Sender<Result<CheckpointRow, ProposeError>>,
+    pub(crate) reply: oneshot::Sender<Result<CheckpointRow, ProposeError>>,
 }
 
-/// Replaces all data of the shard by an export, or by nothing.
+/// A request to replace all data of the shard by an export, or by nothing.
 pub(crate) struct ReplaceShard {
     pub(crate) import: Option<Import>,
     /// The metadata of the new log.
     pub(crate) metadata: Vec<(MetadataKey, Bytes)>,
-    pub(crate) answer: oneshot::Sender<Result<(), ExportError>>,
+    pub(crate) reply: oneshot::Sender<Result<(), ExportError>>,
 }
 
 pub(crate) type ScrubReply = oneshot::Sender<Result<ScrubPage, ProposeError>>;
 
-/// Why a node cannot read a shard of which only others have replicas.
+/// The error text for a shard of which only other nodes have replicas.
 pub(crate) const NOT_HERE: &str = "this core has no replica of the shard";
 
-/// Most requests in the queue.
+/// The maximum number of requests in a queue of a shard.
 pub(crate) const MAX_REQUESTS: usize = 256;
 
 pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
@@ -90,15 +90,15 @@ pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
     }
 }
 
-/// Sends a request with a channel for its answer, and waits for the answer.
+/// Sends a request with a channel for its reply, and waits for the reply.
 pub(crate) async fn ask<R, T>(
     shard: ShardId,
     queue: &mpsc::Sender<R>,
     request: impl FnOnce(oneshot::Sender<T>) -> R,
 ) -> Result<T, ProposeError> {
-    let (answer, answered) = oneshot::channel();
-    queue.send(request(answer)).await.map_err(|_| stopped(shard))?;
-    answered.await.map_err(|_| stopped(shard))
+    let (reply, replied) = oneshot::channel();
+    queue.send(request(reply)).await.map_err(|_| stopped(shard))?;
+    replied.await.map_err(|_| stopped(shard))
 }
 
 pub(super) fn stopped(shard: ShardId) -> ProposeError {

@@ -41,11 +41,15 @@ use crate::shard::task::writer_slot::{
     CheckpointWaiter, MAX_BACKOFF, REOPEN_BACKOFF, RETRY_BACKOFF, WriterSlot,
 };
 
-/// A head may grow to this many times `head_bytes` before entries have to wait.
+/// The multiple of `head_bytes` to which a head may grow before entries have to wait
+/// (backpressure).
 const MAX_HEAD_FACTOR: usize = 4;
-/// This many bytes of the head count as one byte of an entry in the estimate of how long the entry
-/// takes to apply.
+/// The number of bytes of the head that count as one byte of an entry, in the estimate of how long
+/// the entry takes to apply.
 const HEAD_BYTES_PER_ENTRY_BYTE: usize = 16;
+
+/// The task that owns an open shard: it applies log entries, publishes views, and gives the writer
+/// its work.
 pub(crate) struct ShardService {
     pub(crate) options: ShardOptions,
     pub(crate) storage: ShardStorage,
@@ -71,9 +75,9 @@ pub(crate) struct ShardService {
     pub(crate) reopen_backoff: Backoff,
     /// Whether a checkpoint has begun since the shard was opened.
     pub(crate) has_begun_checkpoint: bool,
-    /// Callers that wait for the checkpoint in progress, and callers that need one that begins
-    /// later.
+    /// The callers that wait for the checkpoint in progress.
     pub(crate) waiting: Vec<CheckpointWaiter>,
+    /// The callers that need a checkpoint which begins later.
     pub(crate) next_waiting: Vec<CheckpointWaiter>,
     /// Callers that wait until no step of compaction is due.
     pub(crate) awaiting_compaction: Vec<oneshot::Sender<()>>,
@@ -194,7 +198,7 @@ impl ShardService {
         self.wait_for_writer().await;
         let unavailable = self.unavailable(&error.clone().map_or(ShardError::Replaced, Into::into));
         self.waiting.append(&mut self.next_waiting);
-        self.answer_waiting(&Err(unavailable.clone()));
+        self.reply_to_waiting(&Err(unavailable.clone()));
         if let Some((_, waiter)) = self.scrub.take() {
             // The caller may have gone away.
             let _ = waiter.send(Err(unavailable));
@@ -219,8 +223,8 @@ impl ShardService {
         Box::new(ClosedShard::new(context, storage, dir, error, stopped_at))
     }
 
-    /// Fails at an entry that cannot be applied. The remaining requests are then dropped, which
-    /// their callers take for an error.
+    /// Handles requests in order. It fails at an entry that cannot be applied. The remaining
+    /// requests are then dropped, which their callers see as an error.
     async fn handle_requests(
         &mut self,
         requests: &mut Vec<ShardRequest>,
@@ -228,12 +232,12 @@ impl ShardService {
         for request in requests.drain(..) {
             // Callers may have gone away.
             match request {
-                ShardRequest::Apply(ApplyRequest { stream, until, answer }) => {
+                ShardRequest::Apply(ApplyRequest { stream, until, reply }) => {
                     let shard = self.options.shard.0;
                     let span = debug_span!(target: "tributary::batch", "apply", shard);
                     match self.apply_log(stream, until).instrument(span).await {
                         Err(bug @ ShardError::Bug { .. }) => return Err(bug),
-                        applied => drop(answer.send(applied.map_err(|error| self.refused(&error)))),
+                        applied => drop(reply.send(applied.map_err(|error| self.refused(&error)))),
                     }
                 }
                 ShardRequest::LogIsFull => self.is_log_full = true,
@@ -265,7 +269,7 @@ impl ShardService {
     }
 
     /// Applies committed entries of the log up to `until`, or fewer if they are large. Returns the
-    /// answers to the commands of each entry.
+    /// responses to the commands of each entry.
     async fn apply_log(
         &mut self,
         stream: StreamId,
@@ -276,9 +280,9 @@ impl ShardService {
         }
         self.storage.confirm_current().await?;
         self.apply_backpressure().await?;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for (index, record) in self.log.read(Index(self.state.view.applied), until).await? {
-            answers.push(self.apply_record(index, &record)?);
+            responses.push(self.apply_record(index, &record)?);
             // Records are compressed, so that few bytes of them may fill the head.
             if self.is_head_full() {
                 break;
@@ -287,7 +291,7 @@ impl ShardService {
         self.commits += 1;
         self.metrics.commits.add(1);
         self.publish();
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Applies one entry. A panic becomes an error, so that it stops only this shard.
@@ -310,7 +314,7 @@ impl ShardService {
         self.metrics.samples_expired.add(applied.samples_expired);
         self.metrics.samples_ahead.add(applied.samples_ahead);
         self.metrics.samples_too_large.add(applied.samples_too_large);
-        Ok(applied.answers)
+        Ok(applied.responses)
     }
 
     fn is_head_full(&self) -> bool {
@@ -323,7 +327,8 @@ impl ShardService {
         damage.note(DiskError::new(ErrorKind::Corrupt, &**dir, "read its log", reason.to_string()));
     }
 
-    /// The answer to a request whose entries were not applied. Damage makes the shard fail.
+    /// Turns the error of an apply request into the error for its caller. If it reports damage, the
+    /// shard fails.
     fn refused(&self, error: &ShardError) -> ProposeError {
         self.note_damage(error);
         if let ShardError::Log(error @ StreamError::Lost { .. }) = error {
@@ -368,7 +373,8 @@ impl ShardService {
         self.publish_view();
     }
 
-    /// Lets the store's metrics include these runs, in place of the earlier ones.
+    /// Updates the store's metrics to include the runs of this catalogue, in place of the earlier
+    /// one.
     fn count_runs(&mut self, catalogue: Arc<Catalogue>) {
         if !Arc::ptr_eq(&catalogue, &self.counted_runs) {
             let before = std::mem::replace(&mut self.counted_runs, catalogue);

@@ -21,17 +21,19 @@ use crate::shard::storage::place::Place;
 use crate::shard::storage::shard_log::ShardLog;
 use crate::shard::writer::Writer as RowWriter;
 
-/// The files of an interrupted import are deleted if no attempt has continued it for this long.
+/// How long the files of an interrupted import are kept if no attempt continues it.
 const PARTIAL_LIFETIME: Duration = Duration::from_secs(6 * 3600);
 
+/// The storage of one shard: it finds, opens, replaces and deletes the shard's folders and log
+/// streams.
 pub(crate) struct ShardStorage {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) streams: StreamsHandle,
     options: ShardOptions,
     metrics: Arc<StoreMetrics>,
     pub(crate) place: Place,
-    /// Whether the next start may use the next folder, since an attempt to switch failed. Until
-    /// this is settled, nothing may be acknowledged.
+    /// True if an attempt to switch folders has failed, so that it is unknown which folder the next
+    /// start would use. Until this is settled, nothing may be acknowledged.
     is_uncertain: bool,
     /// Whether the shard starts empty if it has no folder. Otherwise it is absent then.
     pub(crate) may_create: bool,
@@ -43,7 +45,8 @@ pub(crate) struct ShardStorage {
 /// A folder that held the shard's data before it was replaced.
 struct OldFolder {
     place: Place,
-    /// Shared with the views that read this folder.
+    /// The folder's path. The views that read the folder share it, so its reference count shows
+    /// whether any are left.
     dir: Arc<str>,
 }
 
@@ -55,7 +58,8 @@ pub(crate) struct OpenShard {
 }
 
 impl ShardStorage {
-    /// Starts with the first folder; `find` looks for the current one.
+    /// Makes the storage of a shard, with the first folder as its place. [`find`](Self::find) then
+    /// looks for the current one.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         streams: StreamsHandle,
@@ -103,8 +107,8 @@ impl ShardStorage {
         Ok(OpenShard { writer, state: ShardState::new(loaded.view, loaded.written.leader), log })
     }
 
-    /// Replaces all data of the shard, by an export or by nothing. `dir`: shared with the views of
-    /// the old data. After an error the old data is unchanged.
+    /// Replaces all data of the shard, by an export or by nothing. `dir` is the path that the views
+    /// of the old data share. After an error the old data is unchanged.
     pub(crate) async fn replace(
         &mut self,
         import: Option<Import>,
@@ -128,8 +132,8 @@ impl ShardStorage {
         Ok(opened)
     }
 
-    /// Makes the shard absent, by switching to a folder that does not exist. `dir`: shared with the
-    /// views of the old data.
+    /// Makes the shard absent, by switching to a folder that does not exist. `dir` is the path that
+    /// the views of the old data share.
     pub(crate) async fn discard(&mut self, dir: Arc<str>) -> tributary_disk::Result<()> {
         let before = self.place;
         let next = self.next_unused().await?;

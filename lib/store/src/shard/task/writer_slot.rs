@@ -13,17 +13,18 @@ use crate::shard::model::scrub_page::ScrubPage;
 use crate::shard::task::request::{ExportRequest, ScrubReply};
 use crate::shard::writer::Writer;
 
-/// The shard's writer: at hand, or working in a task of its own.
+/// The state of a shard's writer: idle, or working in a task of its own.
 pub(crate) enum WriterSlot {
     Idle(Box<Writer>),
     Busy(JoinHandle<(Box<Writer>, WriterResult)>),
-    /// Only while the slot changes between the two, or the shard closes.
+    /// The writer has been taken out. That is only so while the slot changes between idle and busy,
+    /// or while the shard closes.
     Gone,
 }
 
 pub(crate) enum WriterResult {
     Checkpoint(Result<WrittenCheckpoint, ShardError>),
-    /// Whether anything was written.
+    /// The result of a step of compaction: whether it wrote anything.
     Compacted(Result<bool, ShardError>),
     Scrubbed(Result<ScrubPage, ShardError>, ScrubReply),
     Exported,
@@ -49,11 +50,11 @@ impl WriterSlot {
         if let WriterSlot::Idle(writer) = self { writer.compaction_due() } else { None }
     }
 
-    pub(crate) fn is_behind(&self) -> bool {
-        matches!(self, WriterSlot::Idle(writer) if writer.is_behind())
+    pub(crate) fn is_lagging(&self) -> bool {
+        matches!(self, WriterSlot::Idle(writer) if writer.is_lagging())
     }
 
-    /// Waits until the writer has ended its work, and drops it with its result.
+    /// Waits until the writer has finished its work, and drops the writer and its result.
     pub(crate) async fn abandon(&mut self) {
         if let WriterSlot::Busy(work) = std::mem::replace(self, WriterSlot::Gone) {
             drop(work.await);

@@ -1,7 +1,7 @@
 //! The jobs that the shard's task gives its writer, and the handling of their results.
 //!
 //! The writer does one thing at a time: a checkpoint if one is due, otherwise compaction. While
-//! compaction is behind, it goes first, so the head fills up and entries wait in the log. If a
+//! compaction is lagging, it goes first, so the head fills up and entries wait in the log. If a
 //! checkpoint fails, the data stays in the head and in the log, and the checkpoint is tried again
 //! after a backoff.
 
@@ -29,10 +29,12 @@ use crate::shard::writer::Writer;
 /// windows. Fewer and larger runs take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
 
-/// Queries look at each entry of the head that is not in the index yet. After a restart and after
-/// midnight, all active series are such entries. So with this many, a checkpoint is due once
-/// or twice this time after the last one, depending on the shard's phase.
+/// The number of index entries in the head from which a checkpoint is due after [`PENDING_TIME`].
+/// Queries look at each entry that is not in the index yet, and after a restart and after midnight,
+/// all active series are such entries.
 const MAX_PENDING_ENTRIES: usize = 256;
+/// The minimum time since the last checkpoint after which pending index entries or a new delete
+/// cause the next one. The shard's phase stretches it to up to twice as long.
 const PENDING_TIME: Duration = Duration::from_secs(150);
 
 /// The longest time for which the daily step of retention waits for a checkpoint.
@@ -60,7 +62,7 @@ impl ShardService {
         let frees_space = self.state.has_expired_runs()
             || self.removal_due().is_some_and(|due| due <= Instant::now());
         let is_due = is_large || is_old || is_long || is_unindexed || frees_space;
-        self.is_log_full || (is_due && !self.writer.is_behind())
+        self.is_log_full || (is_due && !self.writer.is_lagging())
     }
 
     /// Gives the writer its next work, if it is idle.
@@ -85,7 +87,7 @@ impl ShardService {
             let log = self.log.clone();
             // Only one page for each request, so that compaction is not delayed.
             self.send_writer(|mut writer| async move {
-                let page = if cursor.is_of_log() {
+                let page = if cursor.is_in_log() {
                     let checked = log.scrub(Index(writer.written.applied)).await;
                     checked.map(|rows| ScrubPage { rows, next: None }).map_err(ShardError::from)
                 } else {
@@ -97,7 +99,9 @@ impl ShardService {
             self.begin_compaction();
         } else {
             // The callers may have gone away.
-            self.awaiting_compaction.drain(..).for_each(|waiter| _ = waiter.send(()));
+            for waiter in self.awaiting_compaction.drain(..) {
+                let _ = waiter.send(());
+            }
         }
     }
 
@@ -126,7 +130,7 @@ impl ShardService {
             self.reopen().await?;
         }
         if self.state.is_checkpointed() {
-            self.answer_waiting(&Ok(()));
+            self.reply_to_waiting(&Ok(()));
             return Ok(());
         }
         self.has_begun_checkpoint = true;
@@ -174,7 +178,7 @@ impl ShardService {
                 self.publish();
                 self.metrics.checkpoints.add(1);
                 self.backoff.reset();
-                self.answer_waiting(&Ok(()));
+                self.reply_to_waiting(&Ok(()));
             }
             WriterResult::Checkpoint(Err(error)) => self.checkpoint_failed(&error),
             WriterResult::Exported => {}
@@ -213,7 +217,9 @@ impl ShardService {
     /// Marks the shard failed if the error reports damaged data.
     pub(crate) fn note_damage(&self, error: &ShardError) {
         let ViewData { dir, damage, .. } = &*self.state.view;
-        error.damage(dir).map(|error| damage.note(error));
+        if let Some(error) = error.damage(dir) {
+            damage.note(error);
+        }
     }
 
     fn checkpoint_failed(&mut self, error: &ShardError) {
@@ -224,12 +230,12 @@ impl ShardService {
         let backoff = if is_closed { &mut self.reopen_backoff } else { &mut self.backoff };
         self.retry = Some(Instant::now() + backoff.next_delay());
         self.note_damage(error);
-        self.answer_waiting(&Err(self.unavailable(error)));
+        self.reply_to_waiting(&Err(self.unavailable(error)));
     }
 
-    /// Answers the callers that waited for a checkpoint. Exports follow at once, before the writer
-    /// changes any file.
-    pub(crate) fn answer_waiting(&mut self, done: &Result<(), ProposeError>) {
+    /// Replies to the callers that waited for a checkpoint. Exports follow at once, before the
+    /// writer changes any file.
+    pub(crate) fn reply_to_waiting(&mut self, done: &Result<(), ProposeError>) {
         let mut exports = Vec::new();
         for waiter in self.waiting.drain(..) {
             // The caller may have gone away.
@@ -237,7 +243,7 @@ impl ShardService {
                 (CheckpointWaiter::Checkpoint(waiter), _) => drop(waiter.send(done.clone())),
                 (CheckpointWaiter::Export(export), Ok(())) => exports.push(export),
                 (CheckpointWaiter::Export(export), Err(error)) => {
-                    drop(export.answer.send(Err(error.clone())));
+                    drop(export.reply.send(Err(error.clone())));
                 }
             }
         }
@@ -293,8 +299,8 @@ impl ShardService {
     }
 }
 
-/// Runs work of the writer. It may compute for seconds, so it does not hold up other tasks, and a
-/// panic fails only this shard.
+/// Runs work of the writer off the async runtime, since it may compute for seconds. A panic becomes
+/// an error, so that it fails only this shard.
 async fn isolated<T>(work: impl Future<Output = Result<T, ShardError>>) -> Result<T, ShardError> {
     let outcome = poll_off_runtime(AssertUnwindSafe(Box::pin(work)).catch_unwind()).await;
     outcome
@@ -302,13 +308,13 @@ async fn isolated<T>(work: impl Future<Output = Result<T, ShardError>>) -> Resul
 }
 
 async fn export_to(shard: ShardId, writer: &mut Writer, exports: Vec<ExportRequest>) {
-    for ExportRequest { dir, answer } in exports {
-        if answer.is_closed() {
+    for ExportRequest { dir, reply } in exports {
+        if reply.is_closed() {
             continue;
         }
         let exported = writer.database.export(&dir).await;
         let unavailable =
             |error: DiskError| ProposeError::Unavailable { shard, reason: error.to_string() };
-        let _ = answer.send(exported.map(|()| writer.written).map_err(unavailable));
+        let _ = reply.send(exported.map(|()| writer.written).map_err(unavailable));
     }
 }

@@ -20,7 +20,7 @@ use crate::family::tombstone::Tombstone;
 use crate::run::{Run, RunRows};
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::error::ShardError;
-use crate::shard::model::view::Layouts;
+use crate::shard::model::layouts::Layouts;
 
 /// The batch of a checkpoint, and what it adds to the writer's state.
 #[derive(Default)]
@@ -28,7 +28,7 @@ struct CheckpointBatch {
     batch: Batch,
     runs: Vec<(Tenant, Run)>,
     layouts: Layouts,
-    /// When the last of its windows were received.
+    /// When the last of the checkpoint's windows was received.
     received_ms: Option<i64>,
     /// Number of samples that are dropped because there is another value for the same time.
     conflicts: u64,
@@ -68,7 +68,9 @@ impl Writer {
         let runs = output.runs.iter().map(|(_, run)| run);
         self.debt_bytes = DEBT_FACTOR * runs.map(Run::bytes).sum::<u64>();
         let catalogue = Arc::make_mut(&mut self.catalogue);
-        output.runs.into_iter().for_each(|(tenant, run)| catalogue.insert(&tenant, run));
+        for (tenant, run) in output.runs {
+            catalogue.insert(&tenant, run);
+        }
         let cleared = self.cleared;
         self.plan();
         Ok(WrittenCheckpoint { row, cleared })
@@ -100,7 +102,9 @@ impl Writer {
             runs: BTreeMap::new(),
         };
         runs.add_index()?;
-        layouts.values().for_each(|(layout, _)| runs.add_deltas(layout));
+        for (layout, _) in layouts.values() {
+            runs.add_deltas(layout);
+        }
         output.conflicts += runs.add_samples();
         runs.add_exemplars();
         for run in runs.finish() {
@@ -121,7 +125,7 @@ impl Writer {
         for (producer, state) in &input.producers {
             match state {
                 Some(state) => put_state(batch, &StateRow::Producer(*producer, state.clone())),
-                None => batch.delete(family::COMMIT, StateRow::key_of_producer(*producer)),
+                None => batch.delete(family::COMMIT, StateRow::producer_key(*producer)),
             }
         }
         if let Some(epoch) = input.evaluator_epoch {

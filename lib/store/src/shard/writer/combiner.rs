@@ -8,23 +8,24 @@ use crate::delete::TimeRange;
 use crate::family::blocks::{self, Block, BlockReader, Encoding};
 use crate::family::{DAY, samples};
 use crate::run::{Content, Run, Slice, Stream};
+use crate::shard::model::layouts::Layouts;
 use crate::shard::model::tombstones::{SeriesTombstones, TombstoneSet, WriteVersion};
-use crate::shard::model::view::Layouts;
 
-/// The samples of a series are encoded in several parts if they take more memory than this, in
-/// bytes. That takes several large histograms or about twenty floats a second.
+/// The maximum decoded size of one part of a series' samples, in bytes. More samples are encoded in
+/// several parts. That takes several large histograms or about twenty floats a second.
 const MAX_PART_BYTES: u64 = 16 << 20;
 
 /// An entry of an input, with its slice.
 type Input<'a> = (Slice<'a>, &'a [u8]);
 
-/// It keeps its memory from one entry to the next.
+/// Combines the entries that the inputs of a merge have for one group or series into a single
+/// entry. It reuses its buffers from one entry to the next.
 pub(super) struct Combiner<'a> {
     tenant: &'a Tenant,
     content: Content,
     layout: Option<&'a Layout>,
     deletes: &'a TombstoneSet,
-    /// Samples that were dropped because there was another value for the same time.
+    /// The number of samples that were dropped because there was another value for the same time.
     pub(super) conflicts: u64,
     reader: BlockReader,
     block: Block,
@@ -69,14 +70,14 @@ impl<'a> Combiner<'a> {
             Content::Samples => SeriesRef::Series(SeriesId(id)),
             _ => SeriesRef::Group(GroupId(id)),
         };
-        let tombstones = self.deletes.of(self.tenant, series_ref);
+        let tombstones = self.deletes.for_series(self.tenant, series_ref);
         let is_deleted = |range: TimeRange| !range.intersection(output.period()).is_empty();
         if stream == Stream::FiveMinutes && tombstones.ranges().any(is_deleted) {
             // No query reads these sums, and they would keep more of the deleted data than needed.
             return Ok(&[]);
         }
-        let mut all = inputs.clone();
-        if let (Some((slice, entry)), None) = (all.next(), all.next())
+        let mut peeked = inputs.clone();
+        if let (Some((slice, entry)), None) = (peeked.next(), peeked.next())
             && slice.stream == stream
             && (stream != Stream::Values || slice.run.content == self.content)
             && (slice.run.encoding() == output.encoding() || !self.is_long_block(entry))
@@ -107,7 +108,11 @@ impl<'a> Combiner<'a> {
         inputs: impl Iterator<Item = Input<'e>>,
     ) -> Result<Vec<u8>, DecodeError> {
         let layout = self.layout.ok_or(DecodeError::Bad("unknown layout"))?;
-        self.read_blocks(inputs, &self.deletes.of(self.tenant, SeriesRef::Group(id)), layout)?;
+        self.read_blocks(
+            inputs,
+            &self.deletes.for_series(self.tenant, SeriesRef::Group(id)),
+            layout,
+        )?;
         self.block.visible.add_up(DAY);
         let mut w = Writer::new();
         if let sums @ [_, ..] = self.block.visible.as_slice() {
@@ -193,14 +198,14 @@ fn combine_exemplars<'e>(
     tombstones: &SeriesTombstones<'_>,
     w: &mut Writer,
 ) -> Result<(), DecodeError> {
-    let mut all = Exemplars::default();
+    let mut combined = Exemplars::default();
     for (slice, entry) in inputs {
         let mut more = Exemplars::decode(&mut Reader::new(entry))?;
         tombstones.hide_exemplars(WriteVersion::Run(slice.run.version), &mut more);
-        all.merge(&more);
+        combined.merge(&more);
     }
-    if !all.is_empty() {
-        all.encode(w);
+    if !combined.is_empty() {
+        combined.encode(w);
     }
     Ok(())
 }

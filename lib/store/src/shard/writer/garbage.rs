@@ -22,15 +22,18 @@ use crate::shard::storage::database::Database;
 /// contain them, or the disk may be too full to rewrite the rows beside them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Garbage goes before other jobs from this size in bytes, or from this number of runs. Until then
-/// it collects, since neighbouring runs are deleted together.
+/// The size of the garbage in bytes from which it is collected before other jobs. Smaller amounts
+/// accumulate, since neighbouring runs are deleted together.
 const URGENT_BYTES: u64 = 1 << 20;
+/// The number of garbage runs from which they are collected before other jobs.
 const URGENT_RUNS: usize = 1024;
 
+/// The rows that belong to no run any more, and the deleted ranges whose disk space is not free
+/// yet.
 pub(super) struct Garbage {
     /// Rows that have not been deleted yet.
     undeleted: Vec<RunRows>,
-    /// Their size, or the largest number if that is unknown.
+    /// The size of the undeleted rows in bytes, or `u64::MAX` if that is unknown.
     undeleted_bytes: u64,
     /// Deleted ranges that still take disk space, each with the time for the next attempt. The
     /// earliest is last.
@@ -46,7 +49,8 @@ impl Garbage {
         Garbage { undeleted, undeleted_bytes, unreclaimed: Vec::new(), recent_range: None }
     }
 
-    /// Adds what removes a run from the catalogue to a batch.
+    /// Adds to a batch the change that retires a run. An archived run is marked as garbage, and any
+    /// other is deleted at once.
     pub(super) fn retire(rows: RunRows, batch: &mut Batch) {
         if rows.is_archived {
             let row = StateRow::Garbage(rows);
@@ -56,11 +60,11 @@ impl Garbage {
         }
     }
 
-    /// Adds what deletes a run, with its description, to a batch.
+    /// Adds to a batch the deletion of a run's rows and of its description.
     pub(super) fn delete(rows: RunRows, batch: &mut Batch) {
         let (from, to) = rows.all();
         batch.delete_range(rows.family(), from, to);
-        batch.delete(family::COMMIT, StateRow::key_of_run(rows.number));
+        batch.delete(family::COMMIT, StateRow::run_key(rows.number));
     }
 
     /// Notes a run that a batch has [retired](Self::retire). In the family `recent`, RocksDB frees
@@ -87,7 +91,7 @@ impl Garbage {
         self.undeleted_bytes = u64::MAX;
     }
 
-    /// When there is something to do. `None` if there is no garbage.
+    /// When the next step of garbage collection is due. `None` if there is no garbage.
     pub(super) fn due(&self) -> Option<Instant> {
         if !self.undeleted.is_empty() || self.recent_range.is_some() {
             return Some(Instant::now());
@@ -95,14 +99,14 @@ impl Garbage {
         self.unreclaimed.last().map(|(due, _)| *due)
     }
 
-    /// Whether it goes before other jobs, which would leave more garbage.
+    /// Whether garbage collection goes before other jobs, which would leave more garbage.
     pub(super) fn is_urgent(&self) -> bool {
         let is_large = self.undeleted_bytes >= URGENT_BYTES || self.undeleted.len() >= URGENT_RUNS;
         is_large || self.is_reclaim_due()
     }
 
-    /// Does one step. Returns whether it has deleted rows. Their space is freed in a later step,
-    /// when new views no longer contain them.
+    /// Does one step of garbage collection, and returns whether it has deleted rows. Their space is
+    /// freed in a later step, when new views no longer contain them.
     pub(super) async fn collect(
         &mut self,
         database: &mut Database,
@@ -122,7 +126,8 @@ impl Garbage {
         Ok(false)
     }
 
-    /// The rows are deleted in any case, so an error is no failure.
+    /// Frees the disk space of a deleted range, or schedules another attempt. The rows are deleted
+    /// in any case, so an error is only logged.
     async fn reclaim(&mut self, database: &Database, deleted: DeletedRange) {
         let reclaimed = database.reclaim(deleted.clone()).await;
         let is_free = reclaimed
@@ -149,7 +154,7 @@ impl Garbage {
         let mut batch = Batch::default();
         batch.delete_range(last.family(), range.0.clone(), range.1.clone());
         for rows in &self.undeleted[first..] {
-            batch.delete(family::COMMIT, StateRow::key_of_run(rows.number));
+            batch.delete(family::COMMIT, StateRow::run_key(rows.number));
         }
         database.flush().await?;
         database.write(batch).await?;

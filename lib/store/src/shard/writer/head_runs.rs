@@ -1,6 +1,7 @@
 //! Turns the head into runs: one for each tenant, content and period in which it has data.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use tributary_disk::Batch;
 use tributary_model::codec::Writer;
@@ -12,11 +13,11 @@ use crate::family::blocks::{self, Block, Window};
 use crate::family::{HOUR, Tier, samples};
 use crate::run::{Content, Run, RunBuilder, SeriesKind, Stream};
 use crate::shard::model::error::ShardError;
-use crate::shard::model::head::Head;
+use crate::shard::model::head::{Head, HeadData};
 use crate::shard::model::index_part::{index_rows, pending_by_day};
 use crate::shard::model::tombstones::{TombstoneSet, WriteVersion};
 
-/// The runs of one tenant in a checkpoint. Deleted data is not written.
+/// A builder of one tenant's runs in a checkpoint. Deleted data is not written.
 pub(super) struct HeadRuns<'a> {
     pub(super) tenant: &'a Tenant,
     pub(super) head: &'a Head,
@@ -45,11 +46,11 @@ impl HeadRuns<'_> {
         let mut block = Block::default();
         let mut single = Block::default();
         let mut delta = Delta::default();
-        for parts in self.head.by_group(self.tenant, id).chunk_by(|a, b| a.0 == b.0) {
-            let group = parts[0].0;
-            let tombstones = self.deletes.of(self.tenant, SeriesRef::Group(group));
+        for parts in self.head.by_group(self.tenant, id).chunk_by(|a, b| a.id == b.id) {
+            let group = parts[0].id;
+            let tombstones = self.deletes.for_series(self.tenant, SeriesRef::Group(group));
             block.clear();
-            for (_, entry, deltas) in parts {
+            for HeadData { entry, data: deltas, .. } in parts {
                 if tombstones.is_empty() {
                     block.add_deltas(*deltas, layout, &mut delta);
                 } else {
@@ -72,17 +73,18 @@ impl HeadRuns<'_> {
         }
     }
 
-    /// Returns how many samples were dropped because there is another value for the same time.
+    /// Adds the head's samples to the runs. Returns how many samples were dropped because there is
+    /// another value for the same time.
     pub(super) fn add_samples(&mut self) -> u64 {
         let mut conflicts = 0;
         let mut points = Vec::new();
         let mut entry = Vec::new();
-        for parts in self.head.by_series(self.tenant).chunk_by(|a, b| a.0 == b.0) {
-            let series = parts[0].0;
-            let tombstones = self.deletes.of(self.tenant, SeriesRef::Series(series));
+        for parts in self.head.by_series(self.tenant).chunk_by(|a, b| a.id == b.id) {
+            let series = parts[0].id;
+            let tombstones = self.deletes.for_series(self.tenant, SeriesRef::Series(series));
             points.clear();
-            for (_, entry, part) in parts {
-                points.extend(tombstones.visible_points(WriteVersion::Entry(*entry), part.clone()));
+            for HeadData { entry, data, .. } in parts {
+                points.extend(tombstones.visible_points(WriteVersion::Entry(*entry), data.clone()));
             }
             conflicts += keep_first_values(&mut points);
             for (_, points) in Content::Samples.period().divide(&points, |point| point.0) {
@@ -90,7 +92,7 @@ impl HeadRuns<'_> {
                 let mut w = Writer::onto(entry);
                 samples::encode(points, &mut w);
                 entry = w.into_bytes();
-                let times = (points[0].0, points[points.len() - 1].0);
+                let times = points[0].0..=points[points.len() - 1].0;
                 self.push(Content::Samples, Stream::Values, series.0, times, &entry);
             }
         }
@@ -102,19 +104,21 @@ impl HeadRuns<'_> {
         for (entry, head_batch) in self.head.by_entry(self.tenant) {
             for (group, exemplars) in &head_batch.exemplars {
                 let mut visible = exemplars.clone();
-                let tombstones = self.deletes.of(self.tenant, SeriesRef::Group(*group));
+                let tombstones = self.deletes.for_series(self.tenant, SeriesRef::Group(*group));
                 tombstones.hide_exemplars(WriteVersion::Entry(entry), &mut visible);
                 by_group.entry(*group).or_default().merge(&visible);
             }
         }
         for (group, exemplars) in by_group {
-            let all = Vec::from_iter(exemplars.iter());
-            for (_, minutes) in HOUR.divide(&all, |(minute_ms, _)| *minute_ms) {
-                let mut of_hour = Exemplars::default();
-                minutes.iter().for_each(|(_, exemplar)| of_hour.add(**exemplar));
+            let by_minute: Vec<_> = exemplars.iter().collect();
+            for (_, minutes) in HOUR.divide(&by_minute, |(minute_ms, _)| *minute_ms) {
+                let mut hour_exemplars = Exemplars::default();
+                for (_, exemplar) in minutes {
+                    hour_exemplars.add(**exemplar);
+                }
                 let mut w = Writer::new();
-                of_hour.encode(&mut w);
-                let times = (minutes[0].0, minutes[minutes.len() - 1].0);
+                hour_exemplars.encode(&mut w);
+                let times = minutes[0].0..=minutes[minutes.len() - 1].0;
                 self.push(Content::Exemplars, Stream::Values, group.0, times, &w.into_bytes());
             }
         }
@@ -122,14 +126,15 @@ impl HeadRuns<'_> {
 
     /// Writes the last chunks, and returns the runs.
     pub(super) fn finish(self) -> Vec<Run> {
-        let finish = |mut builder: RunBuilder| {
+        let mut runs = Vec::with_capacity(self.runs.len());
+        for mut builder in self.runs.into_values() {
             builder.end_slices(self.batch);
-            builder.run
-        };
-        self.runs.into_values().map(finish).collect()
+            runs.push(builder.run);
+        }
+        runs
     }
 
-    /// Adds an entry for each slice in which a block has windows. They must be sorted.
+    /// Adds an entry for each slice in which a block has windows. The windows must be sorted.
     fn add_block(
         &mut self,
         content: Content,
@@ -148,23 +153,24 @@ impl HeadRuns<'_> {
                 list.split_off(..inside).unwrap_or_default()
             });
             let last_ms = visible.last().into_iter().chain(hidden.last()).map(|last| last.end.0);
-            let times = (first_ms, last_ms.fold(first_ms, i64::max));
+            let times = first_ms..=last_ms.fold(first_ms, i64::max);
             let mut w = Writer::onto(Vec::with_capacity(64 + 8 * visible.len()));
             blocks::encode(visible, hidden, layout, blocks::Encoding::Fast, &mut w);
             self.push(content, stream, group.0, times, &w.into_bytes());
         }
     }
 
-    /// Adds an entry whose first and last time are given, and lie in one slice.
+    /// Adds an entry to the run of its period. `times` reaches from its first to its last time,
+    /// which must lie in one slice.
     fn push(
         &mut self,
         content: Content,
         stream: Stream,
         id: u128,
-        times: (i64, i64),
+        times: RangeInclusive<i64>,
         entry: &[u8],
     ) {
-        let (first_ms, last_ms) = times;
+        let (first_ms, last_ms) = times.into_inner();
         let key = (content, content.period().start(first_ms));
         if !self.runs.contains_key(&key) {
             let run = self.new_run(content, key.1);
@@ -172,7 +178,7 @@ impl HeadRuns<'_> {
         }
         let builder = self.runs.get_mut(&key).expect("it was just inserted");
         builder.run.include_times(first_ms, last_ms);
-        builder.push(self.batch, (stream, content.slices(stream).start(first_ms)), id, entry);
+        builder.push(self.batch, stream, content.slices(stream).start(first_ms), id, entry);
     }
 
     fn new_run(&mut self, content: Content, start_ms: i64) -> Run {

@@ -14,7 +14,7 @@ pub(super) enum Job {
     SumOperations(SumsJob),
 }
 
-/// Makes the operation sums of a day.
+/// A job that makes the operation sums of a day.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SumsJob {
     pub(super) tenant: Tenant,
@@ -24,18 +24,18 @@ pub(super) struct SumsJob {
     pub(super) inputs: Vec<Run>,
 }
 
-/// Makes one run of several, which all lie in its period.
+/// A job that merges several runs into one. All inputs lie in the period of the output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MergeJob {
     pub(super) tenant: Tenant,
-    /// The oldest is first. There is at least one.
+    /// The runs to merge, the oldest first. There is at least one.
     pub(super) inputs: Vec<Run>,
     pub(super) content: Content,
     pub(super) level: u8,
 }
 
 impl Job {
-    /// The number of its first run, by which a job is recognised.
+    /// The number of the job's first run, which identifies the job.
     pub(super) fn first_run(&self) -> u64 {
         match self {
             Job::Merge(MergeJob { inputs: runs, .. }) | Job::Drop(_, runs) => runs[0].number,
@@ -46,13 +46,16 @@ impl Job {
 }
 
 impl MergeJob {
-    /// The new run, before it has any rows. `checkpoint` is the last one.
+    /// Describes the merged run, before it has any rows. `checkpoint` is the id of the last
+    /// checkpoint.
     pub(super) fn output(&self, number: u64, checkpoint: u64) -> Run {
         let start_ms = self.content.period().start(self.inputs[0].start_ms.saturating_add(1));
         let mut run =
             Run { level: self.level, ..Run::new(number, self.content, start_ms, checkpoint) };
         run.last_checkpoint = self.inputs.iter().map(|run| run.last_checkpoint).fold(0, u64::max);
-        self.inputs.iter().for_each(|input| run.include_times(input.first_ms, input.last_ms));
+        for input in &self.inputs {
+            run.include_times(input.first_ms, input.last_ms);
+        }
         run
     }
 

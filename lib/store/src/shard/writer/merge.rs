@@ -20,11 +20,12 @@ use crate::run::{Content, Run, RunBuilder, Slice, Stream};
 use crate::shard::model::entries::EntryReader;
 use crate::shard::model::error::ShardError;
 
-/// A step ends once it has read this many bytes. A checkpoint can come between two steps.
+/// The number of bytes after which a step of a merge ends. A checkpoint can come between two steps.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// The number of chunks that are read together from all inputs, and the least from each.
+/// The number of chunks that one page of a merge reads from all inputs together.
 const PAGE_CHUNKS: usize = 48;
+/// The minimum number of chunks that one page of a merge reads from each input slice.
 const MIN_PAGE_CHUNKS: usize = 4;
 
 /// A merge in progress.
@@ -33,7 +34,7 @@ pub(super) struct Merge {
     output: RunBuilder,
     /// The stream and the start of the slice that is being written. `None` at the end.
     slice: Option<(Stream, i64)>,
-    /// The id with which that slice continues.
+    /// The id with which the current slice continues.
     next_id: u128,
     /// The number of windows in the values of the output.
     windows: u64,
@@ -56,14 +57,18 @@ impl Writer {
 
     /// Writes a run again if it has data that was deleted. Otherwise only its version changes.
     pub(super) async fn purge(&mut self, tenant: Tenant, run: Run) -> Result<(), ShardError> {
-        let of_tenant = self.deletes.iter().filter(|tombstone| tombstone.delete.tenant == tenant);
-        let affecting = of_tenant.filter(|tombstone| tombstone.may_affect(&run));
-        let mut ids = Vec::from_iter(affecting.flat_map(|tombstone| tombstone.ids_in(&run)));
+        let mut ids: Vec<_> = self
+            .deletes
+            .iter()
+            .filter(|tombstone| tombstone.delete.tenant == tenant && tombstone.may_affect(&run))
+            .flat_map(|tombstone| tombstone.ids_in(&run))
+            .collect();
         ids.sort_unstable();
         ids.dedup();
         let snapshot = self.database.snapshot();
         let reader = EntryReader { snapshot: &*snapshot, dir: self.database.dir() };
-        if reader.contains(&Vec::from_iter(Slice::coarsest(&run)), &ids).await?.contains(&true) {
+        let slices: Vec<_> = Slice::coarsest(&run).collect();
+        if reader.contains(&slices, &ids).await?.contains(&true) {
             let Run { content, level, .. } = run;
             return self.begin_merge(MergeJob { tenant, inputs: vec![run], content, level }).await;
         }
@@ -103,21 +108,21 @@ impl Writer {
         {
             let sources = sources(&job.inputs, Slice { run: &output.run, stream, start_ms });
             let page = reader.page(&sources, merge.next_id, page_chunks(&sources)).await?;
-            for entries in page.entries.chunk_by(|one, next| one.0 == next.0) {
-                let id = entries[0].0;
-                let parts = entries.iter().map(|(_, slice, value)| (sources[*slice], &value[..]));
+            for entries in page.entries.chunk_by(|entry, next| entry.id == next.id) {
+                let id = entries[0].id;
+                let parts = entries.iter().map(|entry| (sources[entry.slice], &entry.value[..]));
                 let entry =
                     combiner.combine(id, stream, parts, &mut output.run).map_err(|damage| {
-                        reader.damaged_entry(sources[entries[0].1], id, damage.into())
+                        reader.damaged_entry(sources[entries[0].slice], id, damage.into())
                     })?;
                 if !entry.is_empty() {
                     if stream == Stream::Values && matches!(job.content, Content::Deltas { .. }) {
                         merge.windows += blocks::count_windows(entry);
                     }
-                    output.push(&mut batch, (stream, start_ms), id, entry);
+                    output.push(&mut batch, stream, start_ms, id, entry);
                 }
             }
-            let sizes = page.entries.iter().map(|(id, _, value)| size_of_val(id) + value.len());
+            let sizes = page.entries.iter().map(|entry| size_of_val(&entry.id) + entry.value.len());
             read_bytes += sizes.sum::<usize>() as u64;
             merge.next_id = page.next_id.unwrap_or(0);
             if page.next_id.is_none() {
@@ -133,12 +138,14 @@ impl Writer {
             return self.write(batch).await;
         }
         // All data may have been deleted.
-        let run = (output.run.bytes() > 0).then(|| output.run.clone());
-        if run.is_none() {
+        let new_runs = if output.run.bytes() > 0 {
+            vec![output.run.clone()]
+        } else {
             batch = Batch::default();
-            batch.delete(family::COMMIT, StateRow::key_of_run(output.run.number));
-        }
-        self.replace(&job.tenant, batch, &job.replaced(), Vec::from_iter(run)).await
+            batch.delete(family::COMMIT, StateRow::run_key(output.run.number));
+            Vec::new()
+        };
+        self.replace(&job.tenant, batch, &job.replaced(), new_runs).await
     }
 }
 
@@ -148,21 +155,24 @@ impl Merge {
     }
 }
 
-/// The number of chunks that a page has of each of these slices.
+/// The number of chunks that one page of a merge reads from each of these slices.
 pub(super) fn page_chunks(sources: &[Slice<'_>]) -> usize {
     (PAGE_CHUNKS / sources.len().max(1)).max(MIN_PAGE_CHUNKS)
 }
 
 /// The slices of the inputs that a slice of the output is made from, the oldest first.
 fn sources<'a>(inputs: &'a [Run], output: Slice<'_>) -> Vec<Slice<'a>> {
-    let of_input = |run: &'a Run| {
-        let stream = run.streams().rfind(|stream| *stream <= output.stream)?;
-        Some(Slice::within(run, stream, output.range().intersection(run.extent())))
-    };
-    inputs.iter().filter_map(of_input).flatten().collect()
+    let mut slices = Vec::new();
+    for run in inputs {
+        if let Some(stream) = run.streams().rfind(|stream| *stream <= output.stream) {
+            slices.extend(Slice::within(run, stream, output.range().intersection(run.extent())));
+        }
+    }
+    slices
 }
 
-/// The first slice of the first of these streams that a run needs.
+/// The first of `streams` that a run needs, with the start of its first slice. `None` if the run
+/// needs none of them.
 fn first_slice(run: &Run, streams: &[Stream], windows: u64) -> Option<(Stream, i64)> {
     let stream = *streams.iter().find(|stream| run.needs(**stream, windows))?;
     Some((stream, run.content.slices(stream).start(run.first_ms)))

@@ -42,8 +42,9 @@ use crate::run::Run;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::ingested_samples::IngestedSamples;
+use crate::shard::model::layouts::Layouts;
 use crate::shard::model::tombstones::TombstoneSet;
-use crate::shard::model::view::{Layouts, ViewData};
+use crate::shard::model::view::ViewData;
 use crate::shard::storage::database::Database;
 use crate::shard::storage::load::LoadedShard;
 
@@ -53,29 +54,31 @@ pub(crate) struct Writer {
     /// The last checkpoint that is known to be durable.
     pub(crate) written: CheckpointRow,
     catalogue: Arc<Catalogue>,
-    /// This field and the next three hold the state as of that checkpoint.
+    // This field and the next three hold the state as of the last checkpoint.
     cutoffs: Arc<CutoffsByTenant>,
     layouts: Arc<Layouts>,
     deletes: Arc<TombstoneSet>,
     ingested: IngestedSamples,
-    /// When the last windows that it has written were received.
+    /// When the last windows that a checkpoint has written were received.
     received_ms: i64,
-    /// See [`ShardOptions::phase`](crate::shard::ShardOptions::phase).
+    /// The fraction that spreads the compaction of shards over time. See
+    /// [`ShardOptions::phase`](crate::shard::ShardOptions::phase).
     phase: f64,
     /// The number of the next run.
     next_number: u64,
-    /// The runs of a checkpoint that has failed. The next attempt deletes what is there of them.
+    /// The numbers of the runs of a checkpoint that has failed. The next attempt deletes whatever
+    /// was written of them.
     unconfirmed: Vec<u64>,
-    /// The log entry of the last purged tombstone. No run has data any more that it or an earlier
-    /// one hides.
+    /// The log entry of the last purged tombstone. No run still has data that this tombstone or an
+    /// earlier one hides.
     cleared: u64,
-    /// What it has done since the metrics were updated.
+    /// The counts of the writer's work since the store's metrics were last updated.
     pub(crate) done: WriterCounts,
     /// Whether the cluster's format level allows operation sums.
     sums_operations: bool,
     /// The merge that is in progress.
     merge: Option<Merge>,
-    /// The jobs that follow it.
+    /// The planned jobs that have not begun yet.
     jobs: VecDeque<Job>,
     garbage: Garbage,
     /// The bytes that compaction has to read before the next checkpoint, while it has work.
@@ -87,7 +90,7 @@ pub(crate) struct Writer {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WriterCounts {
-    /// Samples that were dropped because there was another value for the same time.
+    /// The number of samples that were dropped because there was another value for the same time.
     pub(crate) conflicts: u64,
     pub(crate) written_bytes: u64,
 }
@@ -95,16 +98,17 @@ pub(crate) struct WriterCounts {
 /// How long a failed job is skipped. The first checkpoint after that plans it again.
 const POSTPONED_TIME: Duration = Duration::from_secs(30 * 60);
 
-/// For each byte of a checkpoint, compaction reads this many before the next one, unless it has
-/// nothing left to do. That is more than it needs in the long run, so a backfill cannot outrun it.
+/// The number of bytes that compaction has to read for each byte of a checkpoint before the next
+/// checkpoint, unless it has nothing left to do. That is more than it needs on average, so a
+/// backfill cannot outrun it.
 const DEBT_FACTOR: u64 = 6;
 
-/// Each step pays at least this much of that debt, so that many tiny runs cannot hold up a
-/// checkpoint for long.
+/// The minimum number of bytes by which each step reduces the debt of compaction, so that many tiny
+/// runs cannot hold up a checkpoint for long.
 const MIN_PAYMENT_BYTES: u64 = 64 << 10;
 
-/// A run of the archive with at least this many bytes gets files of its own, so that dropping it
-/// rewrites nothing. Smaller ones share a file.
+/// The size in bytes from which a run of the archive gets RocksDB files of its own, so that
+/// dropping it rewrites nothing. Smaller runs share a file.
 const OWN_FILES_BYTES: u64 = 1 << 20;
 
 impl Writer {
@@ -137,8 +141,8 @@ impl Writer {
         writer
     }
 
-    /// The writer for the same database after it was opened again. Failed jobs stay postponed, or a
-    /// merge would fill the disk again and again.
+    /// Makes a new writer for the same database, after that was opened again. Failed jobs stay
+    /// postponed, or a merge would fill the disk again and again.
     pub(crate) fn reloaded(self, loaded: &LoadedShard) -> Self {
         let mut writer = Writer::new(self.database, loaded, self.phase);
         writer.postponed = self.postponed;
@@ -167,8 +171,8 @@ impl Writer {
         if self.has_job() { Some(Instant::now()) } else { self.garbage.due() }
     }
 
-    /// Whether compaction has to go on before the next checkpoint.
-    pub(crate) fn is_behind(&self) -> bool {
+    /// Whether compaction is lagging, so that it has to go on before the next checkpoint.
+    pub(crate) fn is_lagging(&self) -> bool {
         self.debt_bytes > 0 && self.has_job()
     }
 
@@ -189,7 +193,9 @@ impl Writer {
         let stepped = self.step().await;
         if stepped.is_err() {
             // A disk that cannot read some rows may still read others.
-            self.postponed.extend(first_run.zip(Some(Instant::now() + POSTPONED_TIME)));
+            if let Some(first_run) = first_run {
+                self.postponed.insert(first_run, Instant::now() + POSTPONED_TIME);
+            }
         }
         if !self.has_job() {
             self.plan();
@@ -223,7 +229,7 @@ impl Writer {
         }
     }
 
-    /// Chooses the next jobs. That is needed after the last one, and after each checkpoint.
+    /// Plans the next jobs. It must be called after the last job, and after each checkpoint.
     fn plan(&mut self) {
         self.postponed.retain(|_, until| Instant::now() < *until);
         self.catalogue.pack();
@@ -251,8 +257,8 @@ impl Writer {
         self.next_number - 1
     }
 
-    /// Lets new runs take the place of others. `batch` has the last of their rows. Nothing has
-    /// changed after an error.
+    /// Atomically replaces the runs `replaced` by the `new` ones, on disk and in the catalogue.
+    /// `batch` has the last rows of the new runs. After an error nothing has changed.
     async fn replace(
         &mut self,
         tenant: &Tenant,
@@ -260,7 +266,9 @@ impl Writer {
         replaced: &[Run],
         new: Vec<Run>,
     ) -> Result<(), ShardError> {
-        replaced.iter().for_each(|run| Garbage::retire(run.rows(), &mut batch));
+        for run in replaced {
+            Garbage::retire(run.rows(), &mut batch);
+        }
         for run in &new {
             put_state(&mut batch, &StateRow::Run(tenant.clone(), run.clone()));
         }

@@ -24,7 +24,7 @@ use crate::shard::model::entries::EntryReader;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::index_part::rows_of_definitions;
 
-/// The sums of a day, as its index tells them.
+/// The operation sums that a day needs, as derived from its index of label sets.
 #[derive(Default)]
 struct Operations {
     /// The id of the sum to which each label set adds.
@@ -42,8 +42,9 @@ impl Writer {
         let mut batch = Batch::default();
         let mut runs = Vec::new();
         let mut with_data = BTreeSet::new();
-        for layout in BTreeSet::from_iter(job.inputs.iter().filter_map(|run| run.content.layout()))
-        {
+        let layouts: BTreeSet<_> =
+            job.inputs.iter().filter_map(|run| run.content.layout()).collect();
+        for layout in layouts {
             let terms = self.read_terms(&job, layout, &operations).await?;
             if !terms.is_empty() {
                 runs.push(self.put_sums(&job, layout, &terms, &mut batch)?);
@@ -96,21 +97,22 @@ impl Writer {
         let mut combiner = Combiner::new(&job.tenant, content, &self.layouts, &self.deletes);
         let mut terms = Terms::new();
         let mut next_id = Some(0);
-        // That skips the volatile families, which have much of the data.
+        // Starting each page at a wanted id skips the volatile families, which have much of the
+        // data.
         while let Some((&first_id, _)) = next_id.and_then(|id| sum_ids.range(id..).next()) {
             let page = reader.page(&sources, first_id, page_chunks(&sources)).await?;
-            for entries in page.entries.chunk_by(|one, next| one.0 == next.0) {
-                let (id, first_slice, _) = entries[0];
+            for entries in page.entries.chunk_by(|entry, next| entry.id == next.id) {
+                let id = entries[0].id;
                 let Some(sum_id) = sum_ids.get(&id) else { continue };
-                let inputs = entries.iter().map(|(_, slice, value)| (sources[*slice], &value[..]));
+                let inputs = entries.iter().map(|entry| (sources[entry.slice], &entry.value[..]));
                 let term = combiner.sum_visible(GroupId(id), inputs).map_err(|damage| {
-                    reader.damaged_entry(sources[first_slice], id, damage.into())
+                    reader.damaged_entry(sources[entries[0].slice], id, damage.into())
                 })?;
                 if !term.is_empty() {
                     terms.entry(*sum_id).or_default().push(term);
                 }
             }
-            let read_bytes: usize = page.entries.iter().map(|(.., value)| value.len()).sum();
+            let read_bytes: usize = page.entries.iter().map(|entry| entry.value.len()).sum();
             self.debt_bytes = self.debt_bytes.saturating_sub(read_bytes as u64);
             next_id = page.next_id;
             yield_now().await;
@@ -121,9 +123,9 @@ impl Writer {
     /// The coarsest slices that have the day's visible windows of a layout.
     fn sources<'a>(&self, job: &'a SumsJob, layout: LayoutId) -> Vec<Slice<'a>> {
         let day = job.index[0].period();
-        let deleted = self.deletes.ranges_of_groups(&job.tenant);
+        let deleted = self.deletes.deleted_group_ranges(&job.tenant);
         let has_deletes = deleted.iter().any(|range| !range.intersection(day).is_empty());
-        let of_run = |run: &'a Run| {
+        let day_slices = |run: &'a Run| {
             // Sums include deleted windows, and the slice of a month has other days too.
             let is_usable = |stream: &Stream| {
                 !has_deletes && run.content.slices(*stream) != TimePartition::Month
@@ -134,7 +136,7 @@ impl Writer {
         job.inputs
             .iter()
             .filter(|run| run.content.layout() == Some(layout))
-            .flat_map(of_run)
+            .flat_map(day_slices)
             .collect()
     }
 
@@ -150,10 +152,10 @@ impl Writer {
         let slice = Slice { run: &run, stream: Stream::Days, start_ms: run.start_ms };
         let mut output = RunBuilder::new(run.clone());
         let mut combiner = Combiner::new(&job.tenant, run.content, &self.layouts, &self.deletes);
-        for (&id, of_label_sets) in terms {
-            let inputs = of_label_sets.iter().map(|term| (slice, &term[..]));
+        for (&id, label_set_terms) in terms {
+            let inputs = label_set_terms.iter().map(|term| (slice, &term[..]));
             let entry = combiner.combine(id, slice.stream, inputs, &mut output.run)?;
-            output.push(batch, (slice.stream, slice.start_ms), id, entry);
+            output.push(batch, slice.stream, slice.start_ms, id, entry);
         }
         output.end_slices(batch);
         Ok(output.run)

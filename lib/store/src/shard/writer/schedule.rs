@@ -18,50 +18,56 @@ use crate::run::{Content, FINAL_LEVEL, Run, RunList, SeriesKind, overlapping};
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::tombstones::TombstoneSet;
 
-/// The number of runs of level 0 that are merged, and that of any higher level. So a value is
+/// The number of runs of level 0 that are merged into one. With [`LATER_FAN_IN`], a value is
 /// written twice in a period with up to 7 checkpoints, three times with up to 127, and four times
 /// with up to 2,047.
 const FIRST_FAN_IN: usize = 8;
+/// The number of runs of any level above 0 that are merged into one.
 const LATER_FAN_IN: usize = 16;
 
-/// The most runs in one job.
+/// The maximum number of input runs of one job.
 const MAX_INPUTS: usize = 32;
 
-/// The most jobs that are planned together.
+/// The maximum number of jobs that are planned together.
 const MAX_JOBS: usize = 64;
 
-/// A merge takes no further run once it holds so many bytes of its inputs in memory at a time. A
-/// run that needs as much by itself is *full*, and is no longer merged with its neighbours.
+/// The memory for a merge's inputs, in bytes, from which it takes no further run. A run that needs
+/// as much by itself is *full*, and is no longer merged with its neighbours.
 const MAX_HELD_BYTES: u64 = 16 << 20;
 
-/// A period becomes final this long after its end at the earliest, when all but late data is there.
+/// The minimum delay after the end of a period before it becomes final. By then all but late data
+/// has arrived.
 const MIN_FINAL_DELAY_MS: i64 = 10 * 60_000;
 
 /// The time over which shards and replicas spread their final merges.
 const FINAL_SPREAD_MS: f64 = 2.0 * 3_600_000.0;
 
-/// Runs to which more may be added are made final once so many checkpoints have added none.
+/// The number of checkpoints without new data for a period after which its runs are made final, if
+/// more data may still be added to it.
 const QUIET_CHECKPOINTS: u64 = 2;
 
-/// A final run is merged with later ones if it has at most this many times their bytes.
+/// The maximum ratio between the size of a final run and that of the later runs of its period at
+/// which it is merged with them.
 const MAX_SIZE_RATIO: u64 = 4;
 
-/// The index of a month is made again once it lacks so many parts of its days.
+/// The number of daily index parts that a month's index must lack before it is made again.
 const MIN_PARTS_FOR_MONTH: usize = 4;
 
+/// The planner of compaction, which derives the due jobs from the catalogue.
 #[derive(Clone, Copy)]
 pub(super) struct Schedule<'a> {
     catalogue: &'a Catalogue,
     cutoffs: &'a CutoffsByTenant,
-    /// The last checkpoint.
+    /// The id of the last checkpoint.
     checkpoint: u64,
     /// Periods that end at this time or before can become final.
     ended_ms: i64,
 }
 
 impl<'a> Schedule<'a> {
-    /// `received_ms`: when the shard last received windows. An edge with a wrong clock may have sent
-    /// some for much later times.
+    /// Makes a planner for the current catalogue. `received_ms` is when the shard last received
+    /// windows. It caps the time of the newest data, since an edge with a wrong clock may have sent
+    /// windows for much later times.
     pub(super) fn new(
         catalogue: &'a Catalogue,
         cutoffs: &'a CutoffsByTenant,
@@ -81,7 +87,8 @@ impl<'a> Schedule<'a> {
         Schedule { catalogue, cutoffs, checkpoint, ended_ms: newest_ms.saturating_sub(delay_ms) }
     }
 
-    /// The jobs of the most urgent kind that has any, without the purges. They share no run.
+    /// Plans the jobs of the most urgent kind that has any, not counting purges. No two of them
+    /// share a run.
     pub(super) fn jobs(self, is_allowed: impl Fn(&Job) -> bool) -> Vec<Job> {
         let lists = || self.catalogue.all().map(|(tenant, list)| (tenant, list.recent()));
         let groups =
@@ -95,7 +102,7 @@ impl<'a> Schedule<'a> {
             &mut lists().flat_map(|(tenant, runs)| self.sum_days(tenant, runs)),
             &mut tenants.flat_map(|tenant| self.index_months(tenant)),
         ];
-        let allowed = |jobs| Vec::from_iter(Iterator::filter(jobs, &is_allowed).take(MAX_JOBS));
+        let allowed = |jobs| Iterator::filter(jobs, &is_allowed).take(MAX_JOBS).collect::<Vec<_>>();
         kinds.into_iter().map(allowed).find(|jobs| !jobs.is_empty()).unwrap_or_default()
     }
 
@@ -109,7 +116,9 @@ impl<'a> Schedule<'a> {
     ) -> (u64, Vec<Job>) {
         let known = cleared;
         let mut is_clear = true;
-        for tombstone in deletes.iter().filter(|one| one.at > known && one.commit.is_some()) {
+        for tombstone in
+            deletes.iter().filter(|tombstone| tombstone.at > known && tombstone.commit.is_some())
+        {
             let tenant = &tombstone.delete.tenant;
             let lists = self.catalogue.lists(tenant);
             let runs = lists.flat_map(|list| list.overlapping(tombstone.delete.range));
@@ -119,7 +128,7 @@ impl<'a> Schedule<'a> {
                 cleared = tombstone.at;
             }
             let purges = stale.map(|run| Job::Purge(tenant.clone(), run.clone()));
-            let purges = Vec::from_iter(purges.filter(&is_allowed).take(MAX_JOBS));
+            let purges: Vec<_> = purges.filter(&is_allowed).take(MAX_JOBS).collect();
             if !purges.is_empty() {
                 return (cleared, purges);
             }
@@ -127,17 +136,17 @@ impl<'a> Schedule<'a> {
         (cleared, Vec::new())
     }
 
-    fn cutoffs_of(self, tenant: &Tenant) -> RetentionCutoffs {
+    fn tenant_cutoffs(self, tenant: &Tenant) -> RetentionCutoffs {
         self.cutoffs.get(tenant).copied().unwrap_or_default()
     }
 
     fn expired(self, tenant: &Tenant, runs: &'a [Run]) -> &'a [Run] {
-        let cutoffs = self.cutoffs_of(tenant);
+        let cutoffs = self.tenant_cutoffs(tenant);
         &runs[..runs.partition_point(|run| run.is_expired(cutoffs))]
     }
 
     fn drop(self, tenant: &Tenant, list: &RunList) -> Option<Job> {
-        let cutoffs = self.cutoffs_of(tenant);
+        let cutoffs = self.tenant_cutoffs(tenant);
         if matches!(list.content(), Content::Deltas { .. }) || !list.first().is_expired(cutoffs) {
             return None;
         }
@@ -147,8 +156,8 @@ impl<'a> Schedule<'a> {
 
     /// Moves expired deltas to the tier that retains them, one day at a time.
     fn downsample(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = Job> {
-        let cutoffs = self.cutoffs_of(tenant);
-        let days = self.expired(tenant, runs).chunk_by(|one, next| one.day() == next.day());
+        let cutoffs = self.tenant_cutoffs(tenant);
+        let days = self.expired(tenant, runs).chunk_by(|run, next| run.day() == next.day());
         days.filter_map(move |runs| {
             let Content::Deltas { kind, layout, .. } = runs[0].content else { return None };
             // Expired hours stay until their whole month has expired, as counters need their sum.
@@ -162,7 +171,9 @@ impl<'a> Schedule<'a> {
     fn finish(self, tenant: &Tenant, runs: &[Run]) -> Option<Job> {
         let last = runs.last()?;
         let ended_ms = match last.content {
-            Content::Deltas { tier: Some(Tier::Hours), .. } => self.cutoffs_of(tenant).minutes_ms,
+            Content::Deltas { tier: Some(Tier::Hours), .. } => {
+                self.tenant_cutoffs(tenant).minutes_ms
+            }
             content if content.is_downsampled() => i64::MAX,
             _ => self.ended_ms,
         };
@@ -186,8 +197,8 @@ impl<'a> Schedule<'a> {
     /// Adds up the aggregates of each day whose runs are final, and drops sums that late data has
     /// overtaken.
     fn sum_days(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = Job> {
-        let cutoffs = self.cutoffs_of(tenant);
-        let days = runs.chunk_by(|one, next| one.day() == next.day());
+        let cutoffs = self.tenant_cutoffs(tenant);
+        let days = runs.chunk_by(|run, next| run.day() == next.day());
         let days = runs[0].content.day_sums().map(|content| days.map(move |runs| (content, runs)));
         days.into_iter().flatten().filter_map(move |(content, runs)| {
             if let Some(sums) = self.catalogue.day_sums(tenant, &runs[0]) {
@@ -199,10 +210,16 @@ impl<'a> Schedule<'a> {
                 && start_ms >= content.cutoff_ms(cutoffs)
                 && (2..=MAX_INPUTS).contains(&runs.len())
                 && runs.iter().all(|run| run.rows().is_archived);
-            is_due.then(|| {
-                let inputs = runs.to_vec();
-                Job::Merge(MergeJob { tenant: tenant.clone(), inputs, content, level: FINAL_LEVEL })
-            })
+            if !is_due {
+                return None;
+            }
+            let inputs = runs.to_vec();
+            Some(Job::Merge(MergeJob {
+                tenant: tenant.clone(),
+                inputs,
+                content,
+                level: FINAL_LEVEL,
+            }))
         })
     }
 
@@ -212,28 +229,32 @@ impl<'a> Schedule<'a> {
         let days = self.catalogue.runs(tenant, Content::Index(SeriesKind::Aggregates));
         months(days).filter_map(move |(month, days)| {
             let known = self.catalogue.runs_in(tenant, content, month);
-            let is_new =
-                |day: &&Run| known.iter().all(|of| day.last_checkpoint > of.last_checkpoint);
+            let is_new = |day: &&Run| {
+                known.iter().all(|month_index| day.last_checkpoint > month_index.last_checkpoint)
+            };
             let inputs = days.iter().filter(is_new).chain(known);
             let is_due = month.to_ms <= self.ended_ms
-                && month.from_ms >= self.cutoffs_of(tenant).hours_ms
+                && month.from_ms >= self.tenant_cutoffs(tenant).hours_ms
                 && days.iter().filter(is_new).count() >= MIN_PARTS_FOR_MONTH
                 && inputs.clone().map(held_bytes).sum::<u64>() <= 2 * MAX_HELD_BYTES;
-            is_due.then(|| {
-                Job::Merge(MergeJob {
-                    tenant: tenant.clone(),
-                    inputs: inputs.cloned().collect(),
-                    content,
-                    level: FINAL_LEVEL,
-                })
-            })
+            if !is_due {
+                return None;
+            }
+            let inputs = inputs.cloned().collect();
+            Some(Job::Merge(MergeJob {
+                tenant: tenant.clone(),
+                inputs,
+                content,
+                level: FINAL_LEVEL,
+            }))
         })
     }
 }
 
-/// The operation sums (decision 0117). Their index tells which days have them, and of which version.
+/// The planning of operation sums (decision 0117). Their index shows which days have them, and of
+/// which version.
 impl<'a> Schedule<'a> {
-    /// The jobs that drop, make and merge operation sums. They share no run.
+    /// Plans the jobs that drop, make and merge operation sums. No two of them share a run.
     pub(super) fn operation_jobs(
         self,
         deletes: &TombstoneSet,
@@ -246,7 +267,8 @@ impl<'a> Schedule<'a> {
         jobs.filter(is_allowed).take(MAX_JOBS).collect()
     }
 
-    /// `index` has the index parts of the month's label sets.
+    /// Plans the next jobs for the operation sums of one month: dropping stale sums, making missing
+    /// ones, or merging the days. `index` has the index parts of the month's label sets.
     fn sum_month(
         self,
         tenant: &Tenant,
@@ -254,11 +276,12 @@ impl<'a> Schedule<'a> {
         index: &[Run],
         deletes: &TombstoneSet,
     ) -> Vec<Job> {
-        let lists = self.catalogue.runs_of_groups(tenant);
-        let lists = lists.filter(|runs| runs[0].content.is_of_operations());
-        let sums = Vec::from_iter(lists.flat_map(|runs| overlapping(runs, month)));
+        let lists = self.catalogue.group_runs(tenant);
+        let lists = lists.filter(|runs| runs[0].content.is_for_operation_sums());
+        let sums: Vec<_> = lists.flat_map(|runs| overlapping(runs, month)).collect();
         let parts = || sums.iter().filter(|run| run.content.is_index());
-        let retained = TimeRange { from_ms: self.cutoffs_of(tenant).hours_ms, ..TimeRange::ALL };
+        let retained =
+            TimeRange { from_ms: self.tenant_cutoffs(tenant).hours_ms, ..TimeRange::ALL };
         let last_change = |range: TimeRange| {
             self.catalogue.last_change(tenant, range.intersection(retained), deletes)
         };
@@ -272,7 +295,7 @@ impl<'a> Schedule<'a> {
             day[0].start_ms >= retained.from_ms
                 && !parts().any(|part| part.period().contains(day[0].period().to_ms))
         };
-        let missing = Vec::from_iter(periods(index).filter(is_missing));
+        let missing: Vec<_> = periods(index).filter(is_missing).collect();
         if !missing.is_empty() {
             return missing.into_iter().filter_map(|index| self.sum_day(tenant, index)).collect();
         }
@@ -294,14 +317,16 @@ impl<'a> Schedule<'a> {
         };
         let runs = |content| self.catalogue.runs_in(tenant, content, month);
         let inputs = [runs(content), runs(days)].concat();
-        let has_capacity = held_bytes(&inputs[0]) < MAX_HELD_BYTES;
-        Vec::from_iter(has_capacity.then(|| merge(tenant, &inputs, content, FINAL_LEVEL)))
+        if held_bytes(&inputs[0]) >= MAX_HELD_BYTES {
+            return Vec::new();
+        }
+        vec![merge(tenant, &inputs, content, FINAL_LEVEL)]
     }
 
     /// Adds up the label sets of a day whose runs are final. `index` has the day's index parts.
     fn sum_day(self, tenant: &Tenant, index: &[Run]) -> Option<Job> {
         let day = index[0].period();
-        let inputs = Vec::from_iter(self.catalogue.label_set_runs(tenant, day).cloned());
+        let inputs: Vec<_> = self.catalogue.label_set_runs(tenant, day).cloned().collect();
         let is_due = day.to_ms <= self.ended_ms
             && inputs.iter().all(|run| run.rows().is_archived)
             && index.iter().map(held_bytes).sum::<u64>() <= 2 * MAX_HELD_BYTES;
@@ -316,11 +341,11 @@ fn merge_level(tenant: &Tenant, runs: &[Run]) -> Option<Job> {
         0 => runs.len() >= FIRST_FAN_IN,
         level => level < FINAL_LEVEL - 1 && runs.len() >= LATER_FAN_IN,
     };
-    let runs = runs.chunk_by(|one, next| one.level == next.level).find(is_due)?;
+    let runs = runs.chunk_by(|run, next| run.level == next.level).find(is_due)?;
     Some(merge(tenant, runs, runs[0].content, runs[0].level + 1))
 }
 
-/// Merges as many of these runs as one job can, beginning with the first.
+/// Plans a merge of as many of these runs as one job can take, beginning with the first.
 fn merge(tenant: &Tenant, runs: &[Run], content: Content, level: u8) -> Job {
     let mut inputs = Vec::new();
     let mut bytes = 0;
@@ -334,8 +359,8 @@ fn merge(tenant: &Tenant, runs: &[Run], content: Content, level: u8) -> Job {
     Job::Merge(MergeJob { tenant: tenant.clone(), inputs, content, level })
 }
 
-/// The memory that a merge needs for a run. It reads a whole index, or else decodes one entry at a
-/// time.
+/// The memory that a merge needs for one input run, in bytes. A merge reads an index as a whole,
+/// and other runs one entry at a time.
 fn held_bytes(run: &Run) -> u64 {
     if run.content.is_index() { run.bytes() } else { 4 * run.largest_entry }
 }
@@ -343,7 +368,7 @@ fn held_bytes(run: &Run) -> u64 {
 /// Divides the runs of one content into those that may be merged with each other.
 fn mergeable(runs: &[Run]) -> impl Iterator<Item = &[Run]> {
     let is_full = |run: &Run| held_bytes(run) >= MAX_HELD_BYTES;
-    runs.chunk_by(move |one, next| one.start_ms == next.start_ms && !is_full(one) && !is_full(next))
+    runs.chunk_by(move |run, next| run.start_ms == next.start_ms && !is_full(run) && !is_full(next))
 }
 
 /// Divides the runs of one content by month.
@@ -355,7 +380,7 @@ fn months(runs: &[Run]) -> impl Iterator<Item = (TimeRange, &[Run])> {
 
 /// Divides the runs of one content by period.
 fn periods(runs: &[Run]) -> impl DoubleEndedIterator<Item = &[Run]> {
-    runs.chunk_by(|one, next| one.start_ms == next.start_ms)
+    runs.chunk_by(|run, next| run.start_ms == next.start_ms)
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ struct Model {
     checkpoint: u64,
     numbers: u64,
     phase: f64,
-    /// Without it, all data is received after its time.
+    /// When the shard last received windows. With `None`, all data is received after its time.
     received_ms: Option<i64>,
     added_bytes: u64,
     written_bytes: u64,
@@ -44,7 +44,9 @@ impl Model {
                 Job::Drop(_, runs) => (runs, None),
                 Job::Purge(..) | Job::SumOperations(_) => unreachable!("these are not planned"),
             };
-            replaced.iter().for_each(|run| self.catalogue.remove(&Tenant::default(), run));
+            for run in &replaced {
+                self.catalogue.remove(&Tenant::default(), run);
+            }
             if let Some(merge) = merge {
                 self.numbers += 1;
                 self.insert(merge.output(self.numbers, self.checkpoint), merge.input_bytes());
@@ -81,7 +83,7 @@ fn a_value_is_written_at_most_four_times() {
         }
         assert!(model.written_bytes <= most_writes * model.added_bytes, "every {every_ms} ms");
         let first_day = overlapping(model.runs(RAW), TimeRange { from_ms: 0, to_ms: DAY_MS });
-        assert_eq!(Vec::from_iter(first_day.iter().map(|run| run.level)), [FINAL_LEVEL; 3]);
+        assert_eq!(first_day.iter().map(|run| run.level).collect::<Vec<_>>(), [FINAL_LEVEL; 3]);
     }
 }
 
@@ -158,7 +160,7 @@ fn a_purge_that_is_postponed_holds_up_no_later_delete_and_does_not_count_as_done
     let purged_without = |postponed: &[u64]| {
         let is_allowed = |job: &Job| !postponed.contains(&job.first_run());
         let (cleared, purges) = schedule.purges(&deletes, 0, is_allowed);
-        (cleared, Vec::from_iter(purges.iter().map(Job::first_run)))
+        (cleared, purges.iter().map(Job::first_run).collect::<Vec<_>>())
     };
     assert_eq!(purged_without(&[]), (0, vec![1]));
     assert_eq!(purged_without(&[1]), (0, vec![2]));
@@ -169,7 +171,9 @@ fn a_purge_that_is_postponed_holds_up_no_later_delete_and_does_not_count_as_done
 fn no_merge_holds_much_more_memory_than_its_limit() {
     for content in [Content::Samples, Content::Index(SeriesKind::Series)] {
         let mut model = Model::default();
-        (0..100).for_each(|_| model.add(content, &[(HOUR_MS, 1 << 20)]));
+        for _ in 0..100 {
+            model.add(content, &[(HOUR_MS, 1 << 20)]);
+        }
         model.add(RAW, &[(2 * DAY_MS, 1)]);
         model.add(RAW, &[]);
         let runs = model.runs(content);
@@ -193,11 +197,11 @@ fn after_400_days_most_months_are_one_run() {
         model.cutoffs.insert(Tenant::default(), cutoffs);
         model.add(RAW, &[1, 9, 17].map(|hour| (before(0) + hour * HOUR_MS, 1000)));
     }
-    let of_tier =
+    let tier_runs =
         |tier| model.runs(Content::Deltas { kind: SeriesKind::Groups, layout: LayoutId(1), tier });
-    assert_eq!(of_tier(Some(Tier::Raw)).len(), 3 * 41);
-    assert_eq!(of_tier(Some(Tier::Hours)).len(), 12 + 4, "February has four days so far");
-    assert_eq!(of_tier(None).len(), 1);
+    assert_eq!(tier_runs(Some(Tier::Raw)).len(), 3 * 41);
+    assert_eq!(tier_runs(Some(Tier::Hours)).len(), 12 + 4, "February has four days so far");
+    assert_eq!(tier_runs(None).len(), 1);
 }
 
 #[test]
@@ -211,7 +215,7 @@ fn a_month_of_aggregates_gets_one_index_and_loses_it_when_it_expires() {
     model.add(days, &[(5 * DAY_MS + 1, 10)]);
     let parts = |model: &Model, last| {
         let days = crate::family::Day(0)..=crate::family::Day(last);
-        model.catalogue.fewest_parts_of(&Tenant::default(), SeriesKind::Aggregates, &days).len()
+        model.catalogue.fewest_index_parts(&Tenant::default(), SeriesKind::Aggregates, &days).len()
     };
     assert_eq!([29, 30, 32].map(|last| parts(&model, last)), [31, 2, 4]);
     let cutoffs = RetentionCutoffs { hours_ms: 31 * DAY_MS, ..RetentionCutoffs::default() };

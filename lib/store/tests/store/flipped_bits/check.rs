@@ -3,17 +3,21 @@
 use tributary_model::{Naming, Tenant};
 use tributary_store::GroupSelector;
 
-use crate::flipped_bits::fixture::{OfGroup, Running, Told};
+use crate::flipped_bits::fixture::{GroupResult, Running, SentData};
 use crate::support::everything;
 
 /// Returns whether the shard can be read, or an error if a result is wrong.
-pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Result<bool, String> {
+pub(crate) async fn check(
+    running: &Running,
+    sent: &SentData,
+    from_ms: i64,
+) -> Result<bool, String> {
     let tenant = Tenant::default();
     let Some(view) = running.handle.views().pop() else { return Ok(false) };
     let groups =
-        view.group_histories(&tenant, &told.ids(), (from_ms, i64::MAX), &everything()).await;
-    let series = view.samples(&tenant, &told.series(), from_ms, i64::MAX).await;
-    let exemplars = view.exemplars(&tenant, &told.ids(), from_ms, i64::MAX).await;
+        view.group_histories(&tenant, &sent.ids(), (from_ms, i64::MAX), &everything()).await;
+    let series = view.samples(&tenant, &sent.series(), from_ms, i64::MAX).await;
+    let exemplars = view.exemplars(&tenant, &sent.ids(), from_ms, i64::MAX).await;
     let found = view
         .find_groups(&tenant, &GroupSelector::new(&[], &Naming::default()), (0, i64::MAX))
         .await;
@@ -21,33 +25,38 @@ pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Resul
     else {
         return Ok(false);
     };
-    for (number, (history, expected)) in groups.into_iter().zip(told.expected(from_ms)).enumerate()
+    for (number, (history, expected)) in groups.into_iter().zip(sent.expected(from_ms)).enumerate()
     {
-        let mut found: OfGroup = Default::default();
+        let mut found: GroupResult = Default::default();
         for layout_history in history.layouts.into_values() {
             found.0 = (layout_history.opening.count, layout_history.opening.sum);
             found.1 = layout_history.windows.deltas().map(|(end, delta)| (end.0, delta)).collect();
         }
         if found != expected {
-            let of = |(opening, windows): &OfGroup| format!("{opening:?}, {}", windows.len());
-            return Err(format!("group {number} has {}, not {}", of(&found), of(&expected)));
+            let describe =
+                |(opening, windows): &GroupResult| format!("{opening:?}, {}", windows.len());
+            return Err(format!(
+                "group {number} has {}, not {}",
+                describe(&found),
+                describe(&expected)
+            ));
         }
     }
     for (number, (points, expected)) in
-        series.into_iter().zip(told.expected_points(from_ms)).enumerate()
+        series.into_iter().zip(sent.expected_points(from_ms)).enumerate()
     {
-        if std::collections::BTreeMap::from_iter(points.iter().cloned()) != expected {
+        if points.iter().cloned().collect::<std::collections::BTreeMap<_, _>>() != expected {
             return Err(format!("series {number} has {} points", points.len()));
         }
     }
-    for (id, found) in told.ids().iter().zip(exemplars) {
-        let mut expected = told.exemplars[id].clone();
+    for (id, found) in sent.ids().iter().zip(exemplars) {
+        let mut expected = sent.exemplars[id].clone();
         expected.retain(|minute_ms| minute_ms > from_ms);
         if found != expected {
             return Err(format!("group {id} has {} exemplars", found.len()));
         }
     }
-    if found.len() != told.ids().len() {
+    if found.len() != sent.ids().len() {
         return Err(format!("{} groups are found", found.len()));
     }
     Ok(true)

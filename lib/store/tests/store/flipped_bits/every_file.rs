@@ -13,7 +13,7 @@ use tributary_proto::{ProducerMessage, Seq};
 
 use crate::flipped_bits::check::check;
 use crate::flipped_bits::copy;
-use crate::flipped_bits::fixture::{PARTITION_MS, Running, Told, tables};
+use crate::flipped_bits::fixture::{PARTITION_MS, Running, SentData, tables};
 use crate::support::producer;
 
 const GROUPS: u16 = 40;
@@ -31,7 +31,7 @@ struct Seen {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flipped_bit_in_any_file_makes_no_answer_wrong() {
     let flips = std::env::var("FLIPS").map_or(FLIPS, |many| many.parse().expect("a number"));
-    let (sound, told) = crashed().await;
+    let (sound, sent) = crashed().await;
     let mut seen = BTreeMap::<String, Seen>::new();
     for (kind, paths) in kinds(sound.path()) {
         let seen = seen.entry(kind.clone()).or_default();
@@ -52,9 +52,13 @@ async fn a_flipped_bit_in_any_file_makes_no_answer_wrong() {
                     seen.not_opened += 1;
                 }
                 Ok(running) => {
-                    let answers = check(&running, &told, PARTITION_MS + 90_000).await;
+                    let answers = check(&running, &sent, PARTITION_MS + 90_000).await;
                     let answers = answers.unwrap_or_else(|error| panic!("{what}: {error}"));
-                    *if answers { &mut seen.as_it_was } else { &mut seen.failed_later } += 1;
+                    if answers {
+                        seen.as_it_was += 1;
+                    } else {
+                        seen.failed_later += 1;
+                    }
                     running.end().await;
                 }
             }
@@ -67,21 +71,26 @@ async fn a_flipped_bit_in_any_file_makes_no_answer_wrong() {
 
 /// Returns a data folder as a crash leaves it: with rows, and with batches that are only in the
 /// log.
-async fn crashed() -> (TempDir, Told) {
-    let (folder, left) = [(); 2].map(|()| tempfile::tempdir().expect("a folder")).into();
-    let mut told = Told::fill(folder.path(), GROUPS).await;
+async fn crashed() -> (TempDir, SentData) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let left = tempfile::tempdir().expect("a folder");
+    let mut sent = SentData::fill(folder.path(), GROUPS).await;
     let running = Running::with_head(folder.path(), LARGE).await.expect("opens");
     running.rest().await;
     for minute in 13..16 {
-        told.more(&running, 2, minute).await;
+        sent.more(&running, 2, minute).await;
     }
     // A damaged last record looks like a torn write, so the log must not end with a batch.
     running
-        .say(ProducerMessage::Watermark { producer: producer(2), after: Seq(0), watermark_ms: 0 })
+        .propose(ProducerMessage::Watermark {
+            producer: producer(2),
+            after: Seq(0),
+            watermark_ms: 0,
+        })
         .await;
     copy(folder.path(), left.path());
     running.end().await;
-    (left, told)
+    (left, sent)
 }
 
 /// Lists the files that are not empty, grouped by kind.

@@ -56,7 +56,7 @@ impl Running {
     }
 
     /// Proposes a message, and retries until it is acknowledged, as an edge does.
-    pub(crate) async fn say(&self, entry: ProducerMessage) {
+    pub(crate) async fn propose(&self, entry: ProducerMessage) {
         for _ in 0..50 {
             match self.handle.propose(SHARD, entry.clone()).await {
                 Ok(Ack::Applied | Ack::Duplicate) => return,
@@ -68,26 +68,27 @@ impl Running {
     }
 }
 
-pub(crate) struct Told {
+/// The sum of everything that was sent to the shard, from which the expected results follow.
+pub(crate) struct SentData {
     pub(crate) groups: u16,
     pub(crate) seq: u64,
     pub(crate) content: DeltaSet,
     pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
 }
 
-impl Told {
+impl SentData {
     pub(crate) async fn fill(folder: &Path, groups: u16) -> Self {
         let running = Running::open(folder).await.expect("opens");
-        let mut told =
-            Told { groups, seq: 0, content: DeltaSet::default(), exemplars: BTreeMap::new() };
+        let mut sent =
+            SentData { groups, seq: 0, content: DeltaSet::default(), exemplars: BTreeMap::new() };
         for commit in 0..PARTITIONS * COMMITS {
-            told.more(&running, commit / COMMITS, commit % COMMITS).await;
+            sent.more(&running, commit / COMMITS, commit % COMMITS).await;
         }
         running.rest().await;
         // The next checkpoint flushes the compacted rows.
-        told.more(&running, PARTITIONS - 1, COMMITS).await;
+        sent.more(&running, PARTITIONS - 1, COMMITS).await;
         running.end().await;
-        told
+        sent
     }
 
     pub(crate) async fn more(&mut self, running: &Running, partition: i64, minute: i64) {
@@ -97,11 +98,11 @@ impl Told {
         let exemplars = exemplars(self.groups, start_ms);
         let by_group = [(Tenant::default(), exemplars.clone())].into();
         let payload = encode_exemplars(&by_group).into();
-        running.say(ProducerMessage::Exemplars { producer: producer(1), payload }).await;
-        running.say(batch_of(SHARD, self.seq, start_ms, &content)).await;
+        running.propose(ProducerMessage::Exemplars { producer: producer(1), payload }).await;
+        running.propose(batch_of(SHARD, self.seq, start_ms, &content)).await;
         self.content.merge(content);
-        for (id, of_group) in exemplars {
-            self.exemplars.entry(id).or_default().merge(&of_group);
+        for (id, group_exemplars) in exemplars {
+            self.exemplars.entry(id).or_default().merge(&group_exemplars);
         }
     }
 
@@ -152,23 +153,23 @@ fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
 }
 
 fn exemplars(groups: u16, end_ms: i64) -> BTreeMap<GroupId, Exemplars> {
-    let of_group = |number: u16| {
+    let group_exemplars = |number: u16| {
         let ids = SpanIds { trace: [number as u8 + 1; 16], span: end_ms.to_be_bytes() };
         let mut exemplars = Exemplars::default();
         exemplars.add(Exemplar { duration_ns: u64::from(number) + 1, end_ms, ids });
         (group(number).id(&Tenant::default()), exemplars)
     };
-    (0..groups).map(of_group).collect()
+    (0..groups).map(group_exemplars).collect()
 }
 
 /// A group's count and sum up to some time, and its windows after that time.
-pub(crate) type OfGroup = ((u128, u128), Vec<(i64, Delta)>);
+pub(crate) type GroupResult = ((u128, u128), Vec<(i64, Delta)>);
 
-impl Told {
-    pub(crate) fn expected(&self, from_ms: i64) -> Vec<OfGroup> {
+impl SentData {
+    pub(crate) fn expected(&self, from_ms: i64) -> Vec<GroupResult> {
         let layout_content =
             &self.content.tenants[&Tenant::default()].layouts[&Layout::default().id()];
-        let of_group = |id| {
+        let expected_for_group = |id| {
             let mut opening = (0u128, 0u128);
             let mut windows = Vec::new();
             for (end, delta) in &layout_content.groups[&id].windows {
@@ -181,13 +182,15 @@ impl Told {
             }
             (opening, windows)
         };
-        self.ids().into_iter().map(of_group).collect()
+        self.ids().into_iter().map(expected_for_group).collect()
     }
 
     pub(crate) fn expected_points(&self, from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
         let samples = &self.content.tenants[&Tenant::default()].samples;
-        let of_series = |id| samples[&id].points.clone().split_off(&(from_ms + 1));
-        self.series().into_iter().map(of_series).collect()
+        self.series()
+            .into_iter()
+            .map(|id| samples[&id].points.clone().split_off(&(from_ms + 1)))
+            .collect()
     }
 }
 
@@ -196,18 +199,18 @@ pub(crate) fn tables(folder: &Path) -> Vec<(String, PathBuf)> {
     const NAMES: [&str; 3] = ["commit", "recent", "archive"];
     let files = fs::read_dir(folder.join("shards/00000")).expect("a shard");
     let paths = files.map(|file| file.expect("a file").path());
-    let of_table = |path: PathBuf| {
+    let with_family = |path: PathBuf| {
         let bytes = fs::read(&path).expect("reads");
-        let says = |name: &&str| {
+        let is_named = |name: &&str| {
             // The property `rocksdb.column.family.name`, whose value follows it.
             let property = format!("name{name}");
             bytes.windows(property.len()).any(|part| part == property.as_bytes())
         };
-        let name = NAMES.into_iter().find(says).expect("a table has a family");
+        let name = NAMES.into_iter().find(is_named).expect("a table has a family");
         (name.to_owned(), path)
     };
     let is_table = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "sst");
-    let mut tables: Vec<_> = paths.filter(is_table).map(of_table).collect();
+    let mut tables: Vec<_> = paths.filter(is_table).map(with_family).collect();
     tables.sort();
     tables
 }

@@ -33,7 +33,7 @@ impl Node {
         self.store.stop().await;
     }
 
-    async fn say(&self, shard: ShardId, seq: u64) -> Result<Ack, ProposeError> {
+    async fn propose(&self, shard: ShardId, seq: u64) -> Result<Ack, ProposeError> {
         let tenant = Tenant::default();
         let mut content = DeltaSet::default();
         content.tenant(&tenant).sample(&tenant, series(shard), time_ms(seq), seq as f64);
@@ -41,16 +41,16 @@ impl Node {
     }
 
     /// Returns the number of samples in each shard that has not failed.
-    async fn told(&self) -> Vec<(ShardId, usize)> {
-        let mut told = Vec::new();
+    async fn sample_counts(&self) -> Vec<(ShardId, usize)> {
+        let mut counts = Vec::new();
         for view in self.store.views() {
             let tenant = Tenant::default();
             let shard = view.shard();
             let id = SeriesId::of(&tenant, &series(shard));
             let found = view.samples(&tenant, &[id], 0, i64::MAX).await.expect("reads");
-            told.push((shard, found[0].len()));
+            counts.push((shard, found[0].len()));
         }
-        told
+        counts
     }
 }
 
@@ -72,11 +72,11 @@ async fn filled(folder: &Path) {
     node.store.drop_shard(HURT).await.expect("the disk is well");
     for seq in 1..=ROWS + LOGGED {
         for shard in (0..SHARDS).map(ShardId) {
-            assert_eq!(node.say(shard, seq).await, Ok(Ack::Applied));
+            assert_eq!(node.propose(shard, seq).await, Ok(Ack::Applied));
         }
         if seq == ROWS {
-            let all: Vec<_> = (0..SHARDS).map(ShardId).collect();
-            node.store.export("rows", &all).await.expect("the disk is well");
+            let shards: Vec<_> = (0..SHARDS).map(ShardId).collect();
+            node.store.export("rows", &shards).await.expect("the disk is well");
         }
     }
     let crashed = folder.with_extension("crashed");
@@ -88,9 +88,9 @@ async fn filled(folder: &Path) {
 
 fn only(folder: PathBuf, name: &str) -> PathBuf {
     let files = fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file").path());
-    let is_it =
+    let has_name =
         |path: &PathBuf| path.file_name().is_some_and(|n| n.to_string_lossy().contains(name));
-    files.into_iter().find(is_it).expect("it is there")
+    files.into_iter().find(has_name).expect("it is there")
 }
 
 /// Returns an offset within the log record that holds the last sample of the damaged shard.
@@ -102,8 +102,8 @@ fn in_log(bytes: &[u8]) -> usize {
 
 #[tokio::test]
 async fn what_is_damaged_of_one_shard_refuses_no_other() {
-    let all = tempfile::tempdir().expect("a folder");
-    let sound = all.path().join("sound");
+    let root = tempfile::tempdir().expect("a folder");
+    let sound = root.path().join("sound");
     filled(&sound).await;
     let shard = PathBuf::from(format!("shards/{:05}.1", HURT.0));
     type Place = fn(&[u8]) -> usize;
@@ -117,7 +117,7 @@ async fn what_is_damaged_of_one_shard_refuses_no_other() {
         ("count", only(sound.join("shards"), "COUNT"), middle, false),
     ];
     for (what, path, place, is_refused) in cases {
-        let folder = all.path().join(what);
+        let folder = root.path().join(what);
         copy(&sound, &folder);
         let path = folder.join(path.strip_prefix(&sound).expect("it is in there"));
         let mut bytes = fs::read(&path).expect("reads");
@@ -131,20 +131,20 @@ async fn what_is_damaged_of_one_shard_refuses_no_other() {
         assert_eq!(refused, if is_refused { vec![HURT] } else { vec![] }, "{what}");
         let each = (ROWS + LOGGED) as usize;
         let expected = |hurt: Option<usize>| -> Vec<_> {
-            let all = (0..SHARDS).map(ShardId);
+            let shards = (0..SHARDS).map(ShardId);
             let held =
                 |shard| if shard == HURT { Some((shard, hurt?)) } else { Some((shard, each)) };
-            all.filter_map(held).collect()
+            shards.filter_map(held).collect()
         };
         if !is_refused {
-            assert_eq!(node.told().await, expected(Some(each)), "{what}");
+            assert_eq!(node.sample_counts().await, expected(Some(each)), "{what}");
             node.end().await;
             continue;
         }
-        assert_eq!(node.told().await, expected(None), "{what}");
+        assert_eq!(node.sample_counts().await, expected(None), "{what}");
         let next = ROWS + LOGGED + 1;
-        let told = node.say(HURT, next).await.expect_err("it is refused").to_string();
-        assert!(told.contains("docs/guides/backup.md"), "{told}");
+        let error = node.propose(HURT, next).await.expect_err("it is refused").to_string();
+        assert!(error.contains("docs/guides/backup.md"), "{error}");
         // The shard is replaced by the export or by an empty one. The edge continues with its next
         // batch.
         let (replaced, before) = match what {
@@ -153,14 +153,14 @@ async fn what_is_damaged_of_one_shard_refuses_no_other() {
         };
         replaced.expect("the disk is well");
         node.store.declare_gap(HURT, before as u64 + 1, next - 1).await;
-        assert_eq!(node.told().await, expected(Some(before)), "{what}");
-        assert_eq!(node.say(HURT, next).await, Ok(Ack::Applied), "{what}");
+        assert_eq!(node.sample_counts().await, expected(Some(before)), "{what}");
+        assert_eq!(node.propose(HURT, next).await, Ok(Ack::Applied), "{what}");
         assert!(node.store.failed_shards().is_empty(), "{what}");
         node.end().await;
         let node = Node::open(&folder).await;
-        assert_eq!(node.told().await, expected(Some(before + 1)), "{what}");
-        assert_eq!(node.say(HURT, next + 1).await, Ok(Ack::Applied), "{what}");
-        assert_eq!(node.say(HURT, next + 1).await, Ok(Ack::Duplicate), "{what}");
+        assert_eq!(node.sample_counts().await, expected(Some(before + 1)), "{what}");
+        assert_eq!(node.propose(HURT, next + 1).await, Ok(Ack::Applied), "{what}");
+        assert_eq!(node.propose(HURT, next + 1).await, Ok(Ack::Duplicate), "{what}");
         node.end().await;
     }
 }

@@ -11,9 +11,9 @@ use tributary_disk::memory::MemoryDisk;
 use crate::histories::history::History;
 use crate::histories::names::Names;
 use crate::histories::shrink::shrink;
-use crate::histories::subject::Ground;
+use crate::histories::subject::Backend;
 use crate::histories::tally::Tally;
-use crate::histories::{pair, run};
+use crate::histories::{pair, trial};
 
 /// The default numbers of histories on the memory disk and on RocksDB, which is slower.
 const HISTORIES: u64 = 40;
@@ -58,23 +58,25 @@ pub(crate) fn check(scenario: Scenario, kind: Kind, histories: u64) -> Tally {
     let began = Instant::now();
     let names = Names::new();
     let seeds = Seeds { next: AtomicU64::new(first), end: AtomicU64::new(first + histories) };
-    let work = || work(&seeds, |history| one(history, scenario, kind, &names));
+    let work = || work(&seeds, |history| check_history(history, scenario, kind, &names));
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let (tally, failed) = thread::scope(|scope| {
         let working: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        let mut all = (Tally::default(), None);
+        let mut total = Tally::default();
+        let mut first_failure = None;
         for worker in working {
             let (tally, failed) = worker.join().expect("what panics in a history is caught");
-            all.0 += tally;
-            all.1 = all.1.or(failed);
+            total += tally;
+            first_failure = first_failure.or(failed);
         }
-        all
+        (total, first_failure)
     });
     if let Some(Failed { history, wrong }) = failed {
         let seed = history.seed;
         println!("seed {seed} fails, the {}. of them: {wrong}", seed - first + 1);
-        let (history, wrong) =
-            shrink(history, wrong, 400, |shorter| one(shorter, scenario, kind, &names).err());
+        let (history, wrong) = shrink(history, wrong, 400, |shorter| {
+            check_history(shorter, scenario, kind, &names).err()
+        });
         panic!(
             "{history}{wrong}\nto repeat the whole history: HISTORIES=1 SEED={seed} make test ARGS=histories::"
         );
@@ -116,7 +118,7 @@ fn work(
     }
 }
 
-pub(crate) fn one(
+pub(crate) fn check_history(
     history: &History,
     scenario: Scenario,
     kind: Kind,
@@ -131,19 +133,19 @@ pub(crate) fn one(
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().start_paused(is_paused).build().expect("a runtime");
     let checked = catch_unwind(AssertUnwindSafe(|| {
-        let ground = match kind {
-            Kind::Memory => Ground::Memory(MemoryDisk::new()),
+        let backend = match kind {
+            Kind::Memory => Backend::Memory(MemoryDisk::new()),
             #[cfg(feature = "rocksdb")]
-            Kind::RocksDb => Ground::RocksDb(tempfile::tempdir().expect("a folder")),
+            Kind::RocksDb => Backend::RocksDb(tempfile::tempdir().expect("a folder")),
         };
         match scenario {
-            Scenario::Alone => runtime.block_on(run::run(history, ground, names)),
-            Scenario::Pair => runtime.block_on(pair::run(history, ground, names)),
+            Scenario::Alone => runtime.block_on(trial::run(history, backend, names)),
+            Scenario::Pair => runtime.block_on(pair::run(history, backend, names)),
         }
     }));
     checked.unwrap_or_else(|panic| {
-        let said = panic.downcast_ref::<String>().cloned();
-        let said = said.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
-        Err(format!("it panicked: {}", said.unwrap_or_default()))
+        let message = panic.downcast_ref::<String>().cloned();
+        let message = message.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
+        Err(format!("it panicked: {}", message.unwrap_or_default()))
     })
 }

@@ -13,7 +13,7 @@
 //! - [`names`]: the tenants, groups, layouts and series that histories use.
 //! - [`oracle`]: the states that a shard can be in, given its responses.
 //! - [`subject`]: the store under test. [`questions`]: the reads that are compared.
-//! - [`run`]: runs one history against the store and the oracle.
+//! - [`trial`]: runs one history against the store and the oracle.
 //! - [`moves`]: exports, and their import into stores and shards.
 //! - [`pair`]: two stores that get the same entries.
 //! - [`many`]: runs many seeds, and shrinks the first history that fails.
@@ -30,11 +30,11 @@ mod names;
 mod oracle;
 mod pair;
 mod questions;
-mod run;
 mod send;
 mod shrink;
 mod subject;
 mod tally;
+mod trial;
 mod wire;
 
 use many::{Kind, Scenario, check, histories};
@@ -54,13 +54,13 @@ fn two_stores_that_are_fed_alike_answer_alike() {
 fn a_seed_tells_one_story() {
     let names = names::Names::new();
     for seed in 1..4 {
-        let [one, other] = [(); 2].map(|()| {
+        let [first, second] = [(); 2].map(|()| {
             let history = history::History::draw(seed, &names);
-            let tally =
-                many::one(&history, Scenario::Alone, Kind::Memory, &names).expect("it holds");
+            let tally = many::check_history(&history, Scenario::Alone, Kind::Memory, &names)
+                .expect("it holds");
             (history.to_string(), tally.to_string())
         });
-        assert_eq!(one, other);
+        assert_eq!(first, second);
     }
 }
 

@@ -6,36 +6,25 @@ use rand::rngs::StdRng;
 use tokio::task::yield_now;
 use tributary_proto::{Ack, ProposeError};
 
-use crate::histories::history::{Crash, Pace, Said};
+use crate::histories::history::{Crash, Interruption, Pace, PlannedMessage};
 use crate::histories::names::SHARDS;
 use crate::histories::oracle::state::{Expected, State};
 use crate::histories::oracle::worlds::Worlds;
 use crate::histories::questions::Question;
-use crate::histories::run::{Run, Verdict};
 use crate::histories::send::{Answered, Progress, send};
 use crate::histories::subject::Subject;
+use crate::histories::trial::{Backup, Trial, Verdict};
 
-/// A complete export.
-#[derive(Clone)]
-pub(crate) struct Backup {
-    name: String,
-    /// The states in which each shard may have been exported. Imports narrow them down.
-    states: Vec<Vec<State>>,
-}
-
-/// A crash, and the number of yields after which it happens.
-pub(crate) type Interruption = (usize, Crash);
-
-impl Run<'_> {
+impl Trial<'_> {
     pub(crate) async fn export(
         &mut self,
-        said: &[Said],
+        planned: &[PlannedMessage],
         after_yields: usize,
         crash: Option<Interruption>,
     ) -> Verdict {
         let is_careful = self.is_careful();
         let is_sure = !is_careful && !self.worlds.iter().any(Worlds::is_doubtful);
-        let said = if is_sure { said } else { &[] };
+        let planned = if is_sure { planned } else { &[] };
         self.exports += 1;
         let name = format!("e{}", self.exports);
         let mut ways: Vec<Vec<State>> =
@@ -43,10 +32,17 @@ impl Run<'_> {
         let likely: Vec<_> = self.worlds.iter().map(|worlds| worlds.likely().clone()).collect();
         let subject = &self.subject;
         let progress = Progress::default();
-        let sending =
-            send(subject, &mut self.edges, self.names, said, Pace::AtOnce, is_careful, &progress);
+        let sending = send(
+            subject,
+            &mut self.edges,
+            self.names,
+            planned,
+            Pace::AtOnce,
+            is_careful,
+            &progress,
+        );
         let exporting = async {
-            turns(after_yields).await;
+            yield_times(after_yields).await;
             subject.export(&name).await
         };
         let (answered, exported, ()) = join!(sending, exporting, interrupt(subject, crash));
@@ -116,11 +112,11 @@ impl Run<'_> {
             for (shard, states) in backup.states.iter_mut().enumerate() {
                 let drawn = [(); 3].map(|()| Question::draw(rng, &states[0]));
                 for question in drawn.into_iter().chain([Question::Everything]) {
-                    let told = question.ask(&second.view(shard), shard, self.names).await?;
+                    let result = question.ask(&second.view(shard), shard, self.names).await?;
                     let expected = question.expected(&states[0], shard, self.names);
-                    states.retain(|state| question.expected(state, shard, self.names) == told);
+                    states.retain(|state| question.expected(state, shard, self.names) == result);
                     if states.is_empty() {
-                        let wrong = expected.against(&told);
+                        let wrong = expected.against(&result);
                         return Err(format!("import of shard {shard}: {question}\n{wrong}"));
                     }
                 }
@@ -182,7 +178,7 @@ impl Run<'_> {
     }
 }
 
-async fn turns(many: usize) {
+async fn yield_times(many: usize) {
     for _ in 0..many {
         yield_now().await;
     }
@@ -190,7 +186,7 @@ async fn turns(many: usize) {
 
 async fn interrupt(subject: &Subject, crash: Option<Interruption>) {
     if let Some((after_yields, crash)) = crash {
-        turns(after_yields).await;
+        yield_times(after_yields).await;
         subject.crash(crash);
     }
 }
@@ -199,9 +195,10 @@ async fn interrupt(subject: &Subject, crash: Option<Interruption>) {
 /// proposals that a crash interrupted.
 fn states_on_the_way(mut state: State, answered: &[Answered], shard: usize) -> Vec<State> {
     let mut way = vec![state.clone()];
-    for (proposal, answer) in answered.iter().filter(|(proposal, _)| proposal.shard == shard) {
-        let is_cut_off = answer.as_ref().is_err_and(ProposeError::is_retryable);
-        if *answer == Ok(Ack::Applied) || is_cut_off && state.expect(proposal) == Expected::Taken {
+    for (proposal, response) in answered.iter().filter(|(proposal, _)| proposal.shard == shard) {
+        let is_cut_off = response.as_ref().is_err_and(ProposeError::is_retryable);
+        if *response == Ok(Ack::Applied) || is_cut_off && state.expect(proposal) == Expected::Taken
+        {
             state.take(proposal);
             way.push(state.clone());
         }

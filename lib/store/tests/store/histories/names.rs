@@ -36,7 +36,7 @@ impl Names {
         let text = |label, limit: Limit| format!("{label:x>width$}", width = limit.allowed);
         let label =
             |label| (text(label, Limit::LABEL_NAME_LENGTH), text(label, Limit::LABEL_VALUE_LENGTH));
-        Names::with(&Vec::from_iter((2..Limit::LABELS_PER_SERIES.allowed).map(label)))
+        Names::with(&(2..Limit::LABELS_PER_SERIES.allowed).map(label).collect::<Vec<_>>())
     }
 
     fn with(more_labels: &[(String, String)]) -> Self {
@@ -48,8 +48,9 @@ impl Names {
             explicit(60_000, vec![1_000, 1_000_000]),
             explicit(30_000, vec![]),
         ];
-        let residents =
-            |shard| tenants.iter().map(|t| Residents::of(t, shard, more_labels)).collect();
+        let residents = |shard| {
+            tenants.iter().map(|tenant| Residents::new(tenant, shard, more_labels)).collect()
+        };
         let shards = (0..SHARDS).map(residents).collect();
         let classic_buckets =
             layouts.iter().map(|layout| layout.classic_buckets(&BOUNDS_NS)).collect();
@@ -77,8 +78,8 @@ impl Names {
 }
 
 impl Residents {
-    fn of(tenant: &Tenant, shard: usize, more_labels: &[(String, String)]) -> Self {
-        let lives_here = |of: u16| usize::from(of) == shard;
+    fn new(tenant: &Tenant, shard: usize, more_labels: &[(String, String)]) -> Self {
+        let lives_here = |home: u16| usize::from(home) == shard;
         let groups = (0..).map(|n| group(tenant, n, more_labels));
         let series = (0..).map(|n| {
             let own = [("__name__".into(), "m".into()), ("n".into(), n.to_string())];

@@ -10,10 +10,10 @@ use crate::histories::history::{History, Step};
 use crate::histories::names::{Names, SHARDS};
 use crate::histories::oracle::state::{Expected, State};
 use crate::histories::questions::Question;
-use crate::histories::run::Verdict;
 use crate::histories::send::{Progress, propose_all};
-use crate::histories::subject::{Ground, Subject};
+use crate::histories::subject::{Backend, Subject};
 use crate::histories::tally::Tally;
+use crate::histories::trial::Verdict;
 
 /// The batching, checkpoints and restarts of one store. They must not affect its responses or read
 /// results.
@@ -34,11 +34,15 @@ const IN_BULK: Schedule =
 /// A proposal, and its response.
 type Fed = (Proposal, Expected);
 
-pub(crate) async fn run(history: &History, second: Ground, names: &Names) -> Result<Tally, String> {
+pub(crate) async fn run(
+    history: &History,
+    second: Backend,
+    names: &Names,
+) -> Result<Tally, String> {
     let entries = entries(history, names);
     let mut rng = StdRng::seed_from_u64(history.seed);
     let mut states = vec![State::default(); SHARDS];
-    let first = Ground::Memory(tributary_disk::memory::MemoryDisk::new());
+    let first = Backend::Memory(tributary_disk::memory::MemoryDisk::new());
     let mut stores =
         [(ONE_BY_ONE, open(first, &ONE_BY_ONE).await?), (IN_BULK, open(second, &IN_BULK).await?)];
     let mut tally = Tally { histories: 1, ..Tally::default() };
@@ -54,8 +58,8 @@ pub(crate) async fn run(history: &History, second: Ground, names: &Names) -> Res
         for (schedule, store) in &mut stores {
             feed(store, schedule, part, &mut rng, &mut tally).await?;
         }
-        let [(_, one), (_, other)] = &stores;
-        compare(one, other, &states, names, &mut rng, &mut tally).await?;
+        let [(_, first), (_, second)] = &stores;
+        compare(first, second, &states, names, &mut rng, &mut tally).await?;
     }
     for (_, store) in &mut stores {
         store.end().await;
@@ -66,8 +70,8 @@ pub(crate) async fn run(history: &History, second: Ground, names: &Names) -> Res
     Ok(tally)
 }
 
-async fn open(ground: Ground, schedule: &Schedule) -> Result<Subject, String> {
-    Subject::open(ground, schedule.head_bytes).await
+async fn open(backend: Backend, schedule: &Schedule) -> Result<Subject, String> {
+    Subject::open(backend, schedule.head_bytes).await
 }
 
 /// Returns the proposals of a history with their expected responses, assuming no faults.
@@ -76,16 +80,16 @@ fn entries(history: &History, names: &Names) -> Vec<Fed> {
     let mut states = vec![State::default(); SHARDS];
     let mut entries = Vec::new();
     for drawn in &history.steps {
-        let (Step::Say { said, .. } | Step::CrashDuring { said, .. }) = &drawn.step else {
+        let (Step::Say { planned, .. } | Step::CrashDuring { planned, .. }) = &drawn.step else {
             continue;
         };
-        for said in said {
-            for proposal in edges.resolve(said, names, false) {
+        for planned in planned {
+            for proposal in edges.resolve(planned, names, false) {
                 let expected = states[proposal.shard].expect(&proposal);
                 if expected == Expected::Taken {
                     states[proposal.shard].take(&proposal);
                 }
-                edges.heard(&proposal, &answer(expected, &proposal));
+                edges.heard(&proposal, &response(expected, &proposal));
                 entries.push((proposal, expected));
             }
             edges.settle();
@@ -94,11 +98,11 @@ fn entries(history: &History, names: &Names) -> Vec<Fed> {
     entries
 }
 
-fn answer(expected: Expected, proposal: &Proposal) -> Result<Ack, ProposeError> {
+fn response(expected: Expected, proposal: &Proposal) -> Result<Ack, ProposeError> {
     let shard = ShardId(proposal.shard as u16);
     match expected {
         Expected::Taken => Ok(Ack::Applied),
-        Expected::Answered(answer) => Ok(answer),
+        Expected::Answered(response) => Ok(response),
         Expected::Malformed => Err(ProposeError::Malformed { shard, reason: String::new() }),
     }
 }
@@ -116,15 +120,15 @@ async fn feed(
         part = later;
         let proposals = batch.iter().map(|(proposal, _)| proposal.clone()).collect();
         let answered = propose_all(store, proposals, &Progress::default()).await;
-        for ((proposal, told), (_, expected)) in answered.iter().zip(batch) {
-            let is_malformed = matches!(told, Err(ProposeError::Malformed { .. }));
+        for ((proposal, result), (_, expected)) in answered.iter().zip(batch) {
+            let is_malformed = matches!(result, Err(ProposeError::Malformed { .. }));
             let as_expected = match expected {
                 Expected::Malformed => is_malformed,
-                expected => *told == answer(*expected, proposal),
+                expected => *result == response(*expected, proposal),
             };
             if !as_expected {
                 return Err(format!(
-                    "{proposal} was answered {told:?}, and expected is {expected:?}"
+                    "{proposal} was answered {result:?}, and expected is {expected:?}"
                 ));
             }
         }
@@ -141,23 +145,23 @@ async fn feed(
 }
 
 async fn compare(
-    one: &Subject,
-    other: &Subject,
+    first_store: &Subject,
+    second_store: &Subject,
     states: &[State],
     names: &Names,
     rng: &mut StdRng,
     tally: &mut Tally,
 ) -> Verdict {
     for (shard, state) in states.iter().enumerate() {
-        let views = [one.view(shard), other.view(shard)];
+        let views = [first_store.view(shard), second_store.view(shard)];
         let drawn: Vec<_> = (0..4).map(|_| Question::draw(rng, state)).collect();
         for question in drawn.into_iter().chain([Question::Everything]) {
             let expected = question.expected(state, shard, names);
             for (number, view) in (1..).zip(&views) {
                 tally.questions += 1;
-                let told = question.ask(view, shard, names).await?;
-                if told != expected {
-                    let wrong = expected.against(&told);
+                let result = question.ask(view, shard, names).await?;
+                if result != expected {
+                    let wrong = expected.against(&result);
                     return Err(format!("store {number}, shard {shard}, {question}\n{wrong}"));
                 }
             }

@@ -13,7 +13,7 @@ use tributary_store::{
 
 use crate::histories::calendar::{DAY_MS, HOUR_MS, month_of, month_start, text};
 use crate::histories::names::{BOUNDS_NS, Names};
-use crate::histories::oracle::plain::{MinuteKey, Opening, Plain, Slowest, Told};
+use crate::histories::oracle::plain::{GroupResult, MinuteKey, Opening, Plain, Slowest};
 use crate::histories::oracle::state::{Completeness, State};
 use crate::histories::wire;
 
@@ -63,7 +63,7 @@ pub(crate) enum Answer {
 }
 
 /// A group's data by layout, and the ranges in which it was deleted.
-type GroupAnswer = (BTreeMap<usize, Told>, Vec<(i64, i64)>);
+type GroupAnswer = (BTreeMap<usize, GroupResult>, Vec<(i64, i64)>);
 
 /// The result of a read, or an error if the shard cannot be read now.
 pub(crate) type Asked = Result<Answer, String>;
@@ -74,10 +74,25 @@ impl Question {
         let (from, to) = range(rng, &state.plain);
         match rng.gen_range(0..11) {
             0 => Question::Completeness,
-            10 => Question::Exemplars { tenant, groups: some(rng, Names::SPOKEN.1 + 1), from, to },
+            10 => Question::Exemplars {
+                tenant,
+                groups: random_subset(rng, Names::SPOKEN.1 + 1),
+                from,
+                to,
+            },
             4..6 => Question::Find { tenant, matchers: matchers(rng), from, to },
-            1..4 => Question::Series { tenant, series: some(rng, Names::SPOKEN.2 + 1), from, to },
-            _ => Question::Groups { tenant, groups: some(rng, Names::SPOKEN.1 + 1), from, to },
+            1..4 => Question::Series {
+                tenant,
+                series: random_subset(rng, Names::SPOKEN.2 + 1),
+                from,
+                to,
+            },
+            _ => Question::Groups {
+                tenant,
+                groups: random_subset(rng, Names::SPOKEN.1 + 1),
+                from,
+                to,
+            },
         }
     }
 
@@ -108,9 +123,9 @@ impl Question {
                         return Ok(Answer::Wrong(format!("{depth:?} alone say something else")));
                     }
                 }
-                let told: Result<_, _> =
-                    asked.into_iter().map(|told| group_answer(told, names)).collect();
-                told.map_or_else(Answer::Wrong, Answer::Groups)
+                let result: Result<_, _> =
+                    asked.into_iter().map(|result| group_answer(result, names)).collect();
+                result.map_or_else(Answer::Wrong, Answer::Groups)
             }
             Question::Series { tenant, series, from, to } => {
                 let known = names.series(shard, *tenant);
@@ -119,14 +134,14 @@ impl Question {
                 let asked = asked.map_err(unreadable)?;
                 let found = view.find_series(&names.tenants[*tenant], &[], *from, *to).await;
                 let found = found.map_err(unreadable)?;
-                let mut told = ids.iter().zip(&asked);
-                if !told.all(|(id, points)| points.is_empty() || found.contains_key(id)) {
+                let mut result = ids.iter().zip(&asked);
+                if !result.all(|(id, points)| points.is_empty() || found.contains_key(id)) {
                     return Ok(Answer::Wrong("a series with samples is not found".into()));
                 }
                 let bits = asked.into_iter().map(|points| {
                     points
                         .into_iter()
-                        .map(|(time, value)| (time, super::wire::bits_of(&value)))
+                        .map(|(time, value)| (time, super::wire::value_to_bits(&value)))
                         .collect()
                 });
                 Answer::Series(bits.collect())
@@ -136,14 +151,13 @@ impl Question {
                 let ids: Vec<_> = groups.iter().map(|group| known[*group].0).collect();
                 let asked = view.exemplars(&names.tenants[*tenant], &ids, *from, *to).await;
                 let asked = asked.map_err(unreadable)?;
-                let told = asked.iter().map(wire::slowest);
-                Answer::Exemplars(told.collect())
+                let result = asked.iter().map(wire::slowest);
+                Answer::Exemplars(result.collect())
             }
             Question::Find { tenant, matchers, from, to } => {
                 let matchers: Vec<_> = matchers.iter().map(matcher).collect();
                 let known = names.groups(shard, *tenant);
-                let found =
-                    find(view, known, &names.tenants[*tenant], &matchers, (*from, *to)).await;
+                let found = find(view, known, &names.tenants[*tenant], &matchers, *from, *to).await;
                 found.map_err(unreadable)?.map_or_else(Answer::Wrong, Answer::Found)
             }
             Question::Completeness => Answer::Completeness(completeness(view)),
@@ -168,41 +182,43 @@ impl Question {
                 let matchers: Vec<_> = matchers.iter().map(matcher).collect();
                 let groups = names.groups(shard, *tenant).iter().enumerate();
                 let found = groups.filter(|(number, (_, group))| {
-                    let told = state.plain.group(
+                    let result = state.plain.group(
                         *tenant,
                         *number,
-                        (*from, *to),
-                        &state.cuts(*tenant),
+                        *from,
+                        *to,
+                        &state.cutoffs(*tenant),
                         &names.classic_buckets,
                     );
-                    let has_windows = told.values().any(|told| !told.windows.is_empty());
+                    let has_windows = result.values().any(|result| !result.windows.is_empty());
                     has_windows && !group.family.is_aggregate() && matches(&matchers, group)
                 });
                 Answer::Found(found.map(|(number, _)| number).collect())
             }
             Question::Groups { tenant, groups, from, to } => {
-                let cuts = state.cuts(*tenant);
-                let told = |group: &usize| {
-                    let told = state.plain.group(
+                let cutoffs = state.cutoffs(*tenant);
+                let result = |group: &usize| {
+                    let result = state.plain.group(
                         *tenant,
                         *group,
-                        (*from, *to),
-                        &cuts,
+                        *from,
+                        *to,
+                        &cutoffs,
                         &names.classic_buckets,
                     );
-                    (told, state.deleted(*tenant, *group))
+                    (result, state.deleted(*tenant, *group))
                 };
-                Answer::Groups(groups.iter().map(told).collect())
+                Answer::Groups(groups.iter().map(result).collect())
             }
             Question::Series { tenant, series, from, to } => {
-                let from = state.cuts(*tenant).samples.max(*from);
-                let told = |series: &usize| state.plain.series(*tenant, *series, from, *to);
-                Answer::Series(series.iter().map(told).collect())
+                let from = state.cutoffs(*tenant).samples.max(*from);
+                let result = |series: &usize| state.plain.series(*tenant, *series, from, *to);
+                Answer::Series(series.iter().map(result).collect())
             }
             Question::Exemplars { tenant, groups, from, to } => {
-                let from = state.cuts(*tenant).exemplars.max(*from);
-                let told = |group: &usize| state.plain.exemplars(*tenant, *group, from, *to);
-                Answer::Exemplars(groups.iter().map(told).collect())
+                let from = state.cutoffs(*tenant).exemplars.max(*from);
+                let result = |group: &usize| state.plain.exemplars(*tenant, *group, from, *to);
+                Answer::Exemplars(groups.iter().map(result).collect())
             }
             Question::Completeness => Answer::Completeness(state.completeness()),
             Question::Everything => Answer::Everything(state.kept(), state.completeness()),
@@ -249,11 +265,12 @@ async fn find(
     known: &[(GroupId, Group)],
     tenant: &Tenant,
     matchers: &[Matcher],
-    (from, to): (i64, i64),
+    from: i64,
+    to: i64,
 ) -> tributary_disk::Result<Result<BTreeSet<usize>, String>> {
-    let matchers_of: Vec<_> = matchers.iter().collect();
+    let matcher_refs: Vec<_> = matchers.iter().collect();
     let found = view
-        .find_groups(tenant, &GroupSelector::new(&matchers_of, &Naming::default()), (from, to))
+        .find_groups(tenant, &GroupSelector::new(&matcher_refs, &Naming::default()), (from, to))
         .await?;
     let found: Vec<_> = found.into_iter().filter(|(_, group)| matches(matchers, group)).collect();
     let ids: Vec<_> = found.iter().map(|(id, _)| *id).collect();
@@ -277,16 +294,17 @@ async fn all_exemplars(
     names: &Names,
     shard: usize,
 ) -> tributary_disk::Result<BTreeMap<MinuteKey, Slowest>> {
-    let mut all = BTreeMap::new();
+    let mut exemplars = BTreeMap::new();
     for (number, tenant) in names.tenants.iter().enumerate() {
         let ids: Vec<_> = names.groups(shard, number).iter().map(|(id, _)| *id).collect();
-        let told = view.exemplars(tenant, &ids, i64::MIN, i64::MAX).await?;
-        for (group, told) in told.iter().enumerate() {
-            let slowest = wire::slowest(told).into_iter();
-            all.extend(slowest.map(|(minute_ms, slowest)| ((number, group, minute_ms), slowest)));
+        let result = view.exemplars(tenant, &ids, i64::MIN, i64::MAX).await?;
+        for (group, result) in result.iter().enumerate() {
+            let slowest = wire::slowest(result).into_iter();
+            exemplars
+                .extend(slowest.map(|(minute_ms, slowest)| ((number, group, minute_ms), slowest)));
         }
     }
-    Ok(all)
+    Ok(exemplars)
 }
 
 /// Extracts the values that are defined under the projection `depth`.
@@ -294,54 +312,54 @@ fn projected_values(
     histories: &[GroupHistory],
     depth: &Projection,
 ) -> Vec<(usize, LayoutId, i64, BTreeMap<u16, u128>)> {
-    let mut said = Vec::new();
+    let mut values = Vec::new();
     for (number, history) in histories.iter().enumerate() {
         for (id, layout_history) in &history.layouts {
-            let mut say = |end: i64, sum: Opening| {
+            let mut add_value = |end: i64, sum: Opening| {
                 let units = if depth.bounds_ns.is_none() {
                     [(0, sum.count), (1, sum.spans)].into()
                 } else {
                     sum.buckets
                 };
                 if units.values().any(|units| *units > 0) {
-                    said.push((number, *id, end, units));
+                    values.push((number, *id, end, units));
                 }
             };
-            say(i64::MIN, opening(layout_history.opening.clone()));
+            add_value(i64::MIN, opening(layout_history.opening.clone()));
             for (row, end) in layout_history.windows.ends().iter().enumerate() {
                 let mut sum = CounterSum::default();
                 layout_history.windows.add_to(row..row + 1, &mut sum);
-                say(end.0, opening(sum));
+                add_value(end.0, opening(sum));
             }
         }
     }
-    said
+    values
 }
 
 fn completeness(view: &View) -> Completeness {
-    let told = view.completeness();
-    (told.complete_to_ms, told.live.to_vec())
+    let result = view.completeness();
+    (result.complete_to_ms, result.live.to_vec())
 }
 
-fn group_answer(told: GroupHistory, names: &Names) -> Result<GroupAnswer, String> {
+fn group_answer(result: GroupHistory, names: &Names) -> Result<GroupAnswer, String> {
     let mut by_layout = BTreeMap::new();
-    for (id, layout_history) in told.layouts {
+    for (id, layout_history) in result.layouts {
         let number = names.layout_number(id, &layout_history.layout);
         let layout = number.ok_or_else(|| format!("layout {id:?} is unheard of"))?;
         let cells = |windows: &DeltaColumns| {
             windows.deltas().map(|(end, delta)| (end.0, wire::cell(&delta))).collect()
         };
-        let told = Told {
+        let result = GroupResult {
             opening: opening(layout_history.opening),
             windows: cells(&layout_history.windows),
             hidden: cells(&layout_history.hidden),
         };
         // A layout whose rows have no data is equivalent to an absent one.
-        if told != Told::default() {
-            by_layout.insert(layout, told);
+        if result != GroupResult::default() {
+            by_layout.insert(layout, result);
         }
     }
-    let deleted = told.deleted.into_iter().map(|range| (range.from_ms, range.to_ms));
+    let deleted = result.deleted.into_iter().map(|range| (range.from_ms, range.to_ms));
     Ok((by_layout, deleted.collect()))
 }
 
@@ -355,28 +373,29 @@ fn opening(totals: CounterSum) -> Opening {
     }
 }
 
-fn some(rng: &mut StdRng, of: usize) -> Vec<usize> {
-    let mut some: Vec<_> = (0..of).collect();
-    some.shuffle(rng);
-    some.truncate(rng.gen_range(1..=of));
-    some
+/// Draws some of the numbers below `count`, at least one, in random order.
+fn random_subset(rng: &mut StdRng, count: usize) -> Vec<usize> {
+    let mut subset: Vec<_> = (0..count).collect();
+    subset.shuffle(rng);
+    subset.truncate(rng.gen_range(1..=count));
+    subset
 }
 
 fn range(rng: &mut StdRng, plain: &Plain) -> (i64, i64) {
     if rng.gen_ratio(1, 5) {
         return (i64::MIN, i64::MAX);
     }
-    let one = time(rng, plain);
-    let other = time(rng, plain);
-    (one.min(other), one.max(other))
+    let first = time(rng, plain);
+    let second = time(rng, plain);
+    (first.min(second), first.max(second))
 }
 
 /// Draws a time near existing data, near the boundary of a partition, day or month, or at a limit
 /// of `i64`.
 fn time(rng: &mut StdRng, plain: &Plain) -> i64 {
-    let said = plain.cells.keys().map(|key| key.3).chain(plain.points.keys().map(|key| key.2));
+    let times = plain.cells.keys().map(|key| key.3).chain(plain.points.keys().map(|key| key.2));
     let many = plain.cells.len() + plain.points.len();
-    let near = said.clone().nth(rng.gen_range(0..many.max(1))).unwrap_or_default();
+    let near = times.clone().nth(rng.gen_range(0..many.max(1))).unwrap_or_default();
     let around = *[-1, 0, 0, 1].choose(rng).expect("some");
     let turn = |every: i64| near - near.rem_euclid(every);
     let (year, month) = month_of(near);
@@ -409,7 +428,7 @@ impl fmt::Display for Question {
             }
             Question::Find { tenant, matchers, from, to } => {
                 let matchers =
-                    matchers.iter().map(|of| matcher(of).to_string()).collect::<Vec<_>>();
+                    matchers.iter().map(|parts| matcher(parts).to_string()).collect::<Vec<_>>();
                 let matchers = matchers.join(",");
                 write!(f, "{{{matchers}}} of tenant {tenant}, {} to {}", text(*from), text(*to))
             }
@@ -421,15 +440,17 @@ impl fmt::Display for Question {
 
 impl Answer {
     /// Describes how two results differ.
-    pub(crate) fn against(&self, told: &Answer) -> String {
-        match (self, told) {
-            (Answer::Everything(expected, _), Answer::Everything(told, _)) if expected != told => {
-                let mut lines = differences(&expected.cells, &told.cells);
-                lines.extend(differences(&expected.points, &told.points));
-                lines.extend(differences(&expected.exemplars, &told.exemplars));
+    pub(crate) fn against(&self, result: &Answer) -> String {
+        match (self, result) {
+            (Answer::Everything(expected, _), Answer::Everything(result, _))
+                if expected != result =>
+            {
+                let mut lines = differences(&expected.cells, &result.cells);
+                lines.extend(differences(&expected.points, &result.points));
+                lines.extend(differences(&expected.exemplars, &result.exemplars));
                 lines.join("\n")
             }
-            _ => format!("expected {self:?}\ntold     {told:?}"),
+            _ => format!("expected {self:?}\ntold     {result:?}"),
         }
     }
 }
@@ -437,10 +458,11 @@ impl Answer {
 /// Describes the first five differences between two maps.
 fn differences<K: Ord + fmt::Debug, V: PartialEq + fmt::Debug>(
     expected: &BTreeMap<K, V>,
-    told: &BTreeMap<K, V>,
+    result: &BTreeMap<K, V>,
 ) -> Vec<String> {
-    let keys: std::collections::BTreeSet<_> = expected.keys().chain(told.keys()).collect();
-    let differ = keys.into_iter().filter(|key| expected.get(key) != told.get(key)).take(5);
-    let line = |key| format!("{key:?}: expected {:?}, told {:?}", expected.get(key), told.get(key));
+    let keys: std::collections::BTreeSet<_> = expected.keys().chain(result.keys()).collect();
+    let differ = keys.into_iter().filter(|key| expected.get(key) != result.get(key)).take(5);
+    let line =
+        |key| format!("{key:?}: expected {:?}, told {:?}", expected.get(key), result.get(key));
     differ.map(line).collect()
 }

@@ -9,7 +9,7 @@ use tokio::task::{unconstrained, yield_now};
 use tributary_proto::{Ack, ProposeError};
 
 use crate::histories::history::edges::{Edges, Proposal};
-use crate::histories::history::{Pace, Said};
+use crate::histories::history::{Pace, PlannedMessage};
 use crate::histories::names::{Names, SHARDS};
 use crate::histories::oracle::state::State;
 use crate::histories::questions::{Asked, Question};
@@ -28,7 +28,7 @@ pub(crate) struct Glimpse {
     pub(crate) shard: usize,
     pub(crate) answered: usize,
     pub(crate) question: Question,
-    pub(crate) told: Asked,
+    pub(crate) result: Asked,
 }
 
 #[derive(Default)]
@@ -37,23 +37,23 @@ pub(crate) struct Progress {
     is_over: Cell<bool>,
 }
 
-/// Sends the proposals for `said`. Returns them with their responses, in the order in which each
+/// Sends the proposals for `planned`. Returns them with their responses, in the order in which each
 /// shard got them.
 pub(crate) async fn send(
     subject: &Subject,
     edges: &mut Edges,
     names: &Names,
-    said: &[Said],
+    planned: &[PlannedMessage],
     pace: Pace,
     is_careful: bool,
     progress: &Progress,
 ) -> Vec<Answered> {
-    let said = if is_careful { &said[..said.len().min(CAREFUL)] } else { said };
-    let at_a_time = if pace == Pace::AtOnce { said.len().max(1) } else { 1 };
+    let planned = if is_careful { &planned[..planned.len().min(CAREFUL)] } else { planned };
+    let at_a_time = if pace == Pace::AtOnce { planned.len().max(1) } else { 1 };
     let mut answered = Vec::new();
-    for said in said.chunks(at_a_time) {
-        let resolve = |said| edges.resolve(said, names, is_careful);
-        let proposals: Vec<_> = said.iter().flat_map(resolve).collect();
+    for planned in planned.chunks(at_a_time) {
+        let resolve = |planned| edges.resolve(planned, names, is_careful);
+        let proposals: Vec<_> = planned.iter().flat_map(resolve).collect();
         if pace == Pace::AtOnce {
             answered.extend(propose_all(subject, proposals, progress).await);
         } else {
@@ -61,7 +61,9 @@ pub(crate) async fn send(
                 answered.extend(propose_all(subject, vec![proposal], progress).await);
             }
         }
-        answered.iter().for_each(|(proposal, answer)| edges.heard(proposal, answer));
+        for (proposal, response) in &answered {
+            edges.heard(proposal, response);
+        }
         edges.settle();
     }
     progress.is_over.set(true);
@@ -75,10 +77,10 @@ pub(crate) async fn propose_all(
 ) -> Vec<Answered> {
     let proposal = |proposal: Proposal| async {
         // Without `unconstrained`, tokio's cooperative scheduling could reorder the proposals.
-        let answer = unconstrained(subject.propose(&proposal)).await;
+        let response = unconstrained(subject.propose(&proposal)).await;
         let answered = &progress.answered[proposal.shard];
         answered.set(answered.get() + 1);
-        (proposal, answer)
+        (proposal, response)
     };
     join_all(proposals.into_iter().map(proposal)).await
 }
@@ -103,8 +105,8 @@ pub(crate) async fn watch(
             if is_all { Question::Everything } else { Question::draw(rng, &states[shard]) };
         let answered = progress.answered[shard].get();
         let view = subject.view(shard);
-        let told = question.ask(&view, shard, names).await;
-        glimpses.push(Glimpse { shard, answered, question, told });
+        let result = question.ask(&view, shard, names).await;
+        glimpses.push(Glimpse { shard, answered, question, result });
     }
     glimpses
 }

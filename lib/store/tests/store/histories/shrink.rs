@@ -30,15 +30,15 @@ pub(crate) fn shrink(
         let mut at = 0;
         while tries > 0 {
             let mut shorter = best.0.clone();
-            let (Step::Say { said, .. } | Step::CrashDuring { said, .. }) =
+            let (Step::Say { planned, .. } | Step::CrashDuring { planned, .. }) =
                 &mut shorter.steps[step].step
             else {
                 break;
             };
-            if at >= said.len() {
+            if at >= planned.len() {
                 break;
             }
-            said.remove(at);
+            planned.remove(at);
             tries -= 1;
             match fails(&shorter) {
                 Some(wrong) => best = (shorter, wrong),

@@ -10,18 +10,18 @@ use tributary_store::{Options, StoreMetrics, View};
 use tributary_wal::streams;
 
 use crate::histories::history::edges::Proposal;
-use crate::histories::history::{Crash, Ill, Trouble};
+use crate::histories::history::{Crash, FaultKind, Trouble};
 use crate::histories::names::SHARDS;
 use crate::support::RunningStore;
 
-pub(crate) enum Ground {
+pub(crate) enum Backend {
     Memory(MemoryDisk),
     #[cfg(feature = "rocksdb")]
     RocksDb(tempfile::TempDir),
 }
 
 pub(crate) struct Subject {
-    ground: Ground,
+    backend: Backend,
     options: Options,
     life: Option<RunningStore>,
     /// The totals of the store's metrics from earlier starts.
@@ -37,7 +37,7 @@ pub(crate) struct Counted {
 }
 
 impl Subject {
-    pub(crate) async fn open(ground: Ground, head_bytes: usize) -> Result<Self, String> {
+    pub(crate) async fn open(backend: Backend, head_bytes: usize) -> Result<Self, String> {
         // Segments of a few entries, so that the log is trimmed and copied forward.
         let log = streams::Options {
             segment_bytes: 256 << 10,
@@ -53,7 +53,7 @@ impl Subject {
             log,
             ..Options::default()
         };
-        let mut subject = Subject { ground, options, life: None, counted: Counted::default() };
+        let mut subject = Subject { backend, options, life: None, counted: Counted::default() };
         subject.begin().await?;
         Ok(subject)
     }
@@ -64,10 +64,10 @@ impl Subject {
     }
 
     fn memory_disk(&self) -> Option<&MemoryDisk> {
-        match &self.ground {
-            Ground::Memory(disk) => Some(disk),
+        match &self.backend {
+            Backend::Memory(disk) => Some(disk),
             #[cfg(feature = "rocksdb")]
-            Ground::RocksDb(_) => None,
+            Backend::RocksDb(_) => None,
         }
     }
 
@@ -76,7 +76,7 @@ impl Subject {
         match handle.propose(ShardId(proposal.shard as u16), proposal.entry.clone()).await {
             // The oracle checks the dropped samples by what the shard holds afterwards.
             Ok(Ack::AppliedInPart) => Ok(Ack::Applied),
-            answer => answer,
+            response => response,
         }
     }
 
@@ -90,8 +90,8 @@ impl Subject {
 
     /// Exports all shards.
     pub(crate) async fn export(&self, name: &str) -> Result<(), ExportError> {
-        let all: Vec<_> = (0..SHARDS as u16).map(ShardId).collect();
-        self.handle().export(name, &all).await.map(drop)
+        let shards: Vec<_> = (0..SHARDS as u16).map(ShardId).collect();
+        self.handle().export(name, &shards).await.map(drop)
     }
 
     pub(crate) async fn exports(&self) -> Result<Vec<String>, String> {
@@ -118,12 +118,12 @@ impl Subject {
 
     /// Opens an empty store on the same kind of disk.
     pub(crate) async fn another(&self) -> Result<Subject, String> {
-        let ground = match &self.ground {
-            Ground::Memory(_) => Ground::Memory(MemoryDisk::new()),
+        let backend = match &self.backend {
+            Backend::Memory(_) => Backend::Memory(MemoryDisk::new()),
             #[cfg(feature = "rocksdb")]
-            Ground::RocksDb(_) => Ground::RocksDb(tempfile::tempdir().expect("a folder")),
+            Backend::RocksDb(_) => Backend::RocksDb(tempfile::tempdir().expect("a folder")),
         };
-        Subject::open(ground, self.options.head_bytes).await
+        Subject::open(backend, self.options.head_bytes).await
     }
 
     /// Stops the store and starts it again. All readers must be closed first.
@@ -144,15 +144,15 @@ impl Subject {
     pub(crate) fn trouble(&self, trouble: Trouble) {
         let Some(disk) = self.memory_disk() else { return };
         match trouble.what {
-            Ill::NoSpace => disk.set_capacity(Some(0)),
-            Ill::Fails { on, kind, after, times } => {
-                let of_shard = trouble.shard.map(|shard| format!("shards/{shard:05}"));
+            FaultKind::NoSpace => disk.set_capacity(Some(0)),
+            FaultKind::Fails { on, kind, after, times } => {
+                let shard_dir = trouble.shard.map(|shard| format!("shards/{shard:05}"));
                 let under = match on {
                     Operation::Write | Operation::Flush | Operation::Read => {
-                        of_shard.unwrap_or("shards/".into())
+                        shard_dir.unwrap_or("shards/".into())
                     }
                     Operation::Name | Operation::Replace | Operation::SyncDir => {
-                        of_shard.unwrap_or("exports".into())
+                        shard_dir.unwrap_or("exports".into())
                     }
                     _ => "log".to_owned(),
                 };
@@ -174,13 +174,13 @@ impl Subject {
     }
 
     pub(crate) async fn begin(&mut self) -> Result<(), String> {
-        let opened = match &mut self.ground {
-            Ground::Memory(disk) => {
+        let opened = match &mut self.backend {
+            Backend::Memory(disk) => {
                 *disk = disk.reopen();
                 RunningStore::start(disk, self.options).await
             }
             #[cfg(feature = "rocksdb")]
-            Ground::RocksDb(folder) => {
+            Backend::RocksDb(folder) => {
                 RunningStore::start(&rocksdb::disk(folder)?, self.options).await
             }
         };

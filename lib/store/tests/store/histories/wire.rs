@@ -26,21 +26,20 @@ pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &P
         let empty = || SeriesContent { labels: labels.clone(), points: BTreeMap::new() };
         let samples = &mut content.tenant(&names.tenants[*tenant]).samples;
         let points = &mut samples.entry(*id).or_insert_with(empty).points;
-        points.insert(*time_ms, value_of(*bits));
+        points.insert(*time_ms, value_from_bits(*bits));
     }
 }
 
 /// Converts bits to a sample value. Some patterns stand for a histogram, whose sum and buckets are
 /// derived from the bits.
-fn value_of(bits: u64) -> SampleValue {
+fn value_from_bits(bits: u64) -> SampleValue {
     if bits >> 40 & 0xfff != 0xfff {
         return SampleValue::Float(bits);
     }
-    let positive = Vec::from_iter(
-        (0..12)
-            .filter(|index| bits >> index & 1 == 1)
-            .map(|index| (index - 4, (1 + (bits >> index & 0xff)) as f64)),
-    );
+    let positive: Vec<_> = (0..12)
+        .filter(|index| bits >> index & 1 == 1)
+        .map(|index| (index - 4, (1 + (bits >> index & 0xff)) as f64))
+        .collect();
     (&NativeHistogram {
         schema: (bits >> 12 & 3) as i32,
         sum: f64::from_bits(bits),
@@ -50,20 +49,20 @@ fn value_of(bits: u64) -> SampleValue {
         .into()
 }
 
-pub(crate) fn bits_of(value: &SampleValue) -> u64 {
+pub(crate) fn value_to_bits(value: &SampleValue) -> u64 {
     let bits = value.histogram().map_or(value.float(), |histogram| histogram.sum).to_bits();
-    assert_eq!(*value, value_of(bits), "the value is not the one that was written");
+    assert_eq!(*value, value_from_bits(bits), "the value is not the one that was written");
     bits
 }
 
 pub(crate) fn exemplars(names: &Names, shard: usize, plain: &Plain) -> Vec<u8> {
     let mut by_group = ExemplarsByGroup::new();
     for ((tenant, group, _), (duration_ns, end_ms, id)) in &plain.exemplars {
-        let (id_of_group, _) = names.groups(shard, *tenant)[*group];
+        let (group_id, _) = names.groups(shard, *tenant)[*group];
         let ids = SpanIds { trace: [*id; 16], span: [*id; 8] };
-        let of_tenant = by_group.entry(names.tenants[*tenant].clone()).or_default();
+        let tenant_exemplars = by_group.entry(names.tenants[*tenant].clone()).or_default();
         let exemplar = Exemplar { duration_ns: *duration_ns, end_ms: *end_ms, ids };
-        of_tenant.entry(id_of_group).or_default().add(exemplar);
+        tenant_exemplars.entry(group_id).or_default().add(exemplar);
     }
     encode_exemplars(&by_group)
 }
@@ -98,21 +97,22 @@ fn read_tenant(
     for (id, layout_content) in &content.layouts {
         let number = names.layout_number(*id, &layout_content.layout);
         let layout = number.ok_or_else(|| format!("layout {id:?} is unheard of"))?;
-        for (id, of_group) in &layout_content.groups {
+        for (id, group_content) in &layout_content.groups {
             let known = names.groups(shard, tenant);
-            let number = known.iter().position(|known| *known == (*id, of_group.group.clone()));
+            let number =
+                known.iter().position(|known| *known == (*id, group_content.group.clone()));
             let group = number.ok_or_else(|| format!("group {id} is unheard of"))?;
-            for (end, delta) in &of_group.windows {
+            for (end, delta) in &group_content.windows {
                 plain.cells.insert((tenant, group, layout, end.0), cell(delta));
             }
         }
     }
-    for (id, of_series) in &content.samples {
+    for (id, series_content) in &content.samples {
         let known = names.series(shard, tenant);
-        let number = known.iter().position(|known| *known == (*id, of_series.labels.clone()));
+        let number = known.iter().position(|known| *known == (*id, series_content.labels.clone()));
         let series = number.ok_or_else(|| format!("series {id:?} is unheard of"))?;
-        for (time_ms, value) in &of_series.points {
-            plain.points.insert((tenant, series, *time_ms), bits_of(value));
+        for (time_ms, value) in &series_content.points {
+            plain.points.insert((tenant, series, *time_ms), value_to_bits(value));
         }
     }
     Ok(())

@@ -19,21 +19,23 @@ use super::samples::SampleBatch;
 use crate::definition::SeriesRef;
 use crate::family::Day;
 use crate::shard::model::active_series::ActiveSeriesCache;
-use crate::shard::model::ingested_samples::{SamplesByDay, samples_of};
+use crate::shard::model::ingested_samples::{SamplesByDay, samples_per_window};
 
+/// The data of one applied batch in the head, or of several that have been merged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HeadBatch {
     /// Number of entries applied, up to and including this batch.
     until: u64,
-    /// Sorted by tenant. The parts lie elsewhere, so that a search touches little memory, and a merge
-    /// copies only those that change.
+    /// Each tenant's part of the batch, sorted by tenant. The parts are behind pointers, so that a
+    /// search touches little memory, and a merge copies only those that change.
     tenants: Vec<(Tenant, Arc<TenantBatch>)>,
     bytes: usize,
 }
 
+/// One tenant's part of a [`HeadBatch`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TenantBatch {
-    /// Sorted by id.
+    /// The deltas of each layout, sorted by layout id.
     pub(crate) layouts: Vec<LayoutBatch>,
     pub(crate) samples: SampleBatch,
     pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
@@ -55,16 +57,18 @@ pub(crate) enum InvalidBatch {
     Limit(#[from] LimitExceeded),
 }
 
+/// The deltas of one tenant and layout in a batch, still encoded.
 #[derive(Clone, Debug)]
 pub(crate) struct LayoutBatch {
     pub(crate) id: LayoutId,
     pub(crate) layout: Arc<Layout>,
-    /// When the last of its parts was received.
+    /// When the last batch that was merged into this one was received.
     pub(crate) received_ms: i64,
-    /// The ends of its earliest and its latest window.
+    /// The end of the earliest window.
     pub(crate) first_end: WindowEnd,
+    /// The end of the latest window.
     pub(crate) last_end: WindowEnd,
-    /// In ascending order.
+    /// The ids of the groups, in ascending order.
     groups: Vec<GroupId>,
     /// For each group, where its part of `deltas` ends.
     ends: Vec<u32>,
@@ -73,15 +77,18 @@ pub(crate) struct LayoutBatch {
 
 /// Approximate memory of a map entry, in bytes, without what it points to.
 const NODE_BYTES: usize = 64;
-/// What each day of a tenant counts in [`Limit::INDEXED_BYTES`], since it gets a part of the index.
-/// All days since 1970 still fit.
+/// The bytes that each day of a tenant counts towards [`Limit::INDEXED_BYTES`], since the day gets
+/// a part of the index. All days since 1970 still fit.
 const DAY_BYTES: usize = 2 << 10;
 
 impl HeadBatch {
-    /// `is_home`: whether an id belongs to this shard. `active_series`: series whose definitions
-    /// and days need not be stored again. `wanted` gets the encoded labels and the samples of each
-    /// series, and returns those that are to be stored. The labels of a reference are empty. Also
-    /// returns the size of the batch as [`Limit::INDEXED_BYTES`] counts it.
+    /// Decodes and checks the payload of a batch. Also returns the size of the batch as
+    /// [`Limit::INDEXED_BYTES`] counts it.
+    ///
+    /// `is_home` says whether an id belongs to this shard. `active_series` has the series whose
+    /// definitions and days need not be stored again. `wanted` gets the encoded labels and the
+    /// samples of each series, and returns the samples that are to be stored. The labels of a
+    /// reference are empty.
     pub(crate) fn read(
         payload: &[u8],
         received_ms: i64,
@@ -93,7 +100,7 @@ impl HeadBatch {
         let mut tenants = Vec::<(Tenant, TenantBatch)>::new();
         let mut has_strays = false;
         let mut largest_group = 0;
-        // It does not depend on `active_series`, which differs between replicas.
+        // This size must not depend on `active_series`, which differs between replicas.
         let mut indexed_bytes = payload.len();
         sections(payload, |section| {
             if let Section::Tenant(tenant) = section {
@@ -117,9 +124,9 @@ impl HeadBatch {
                         .last_mut()
                         .expect("a layout section precedes its groups");
                     let family = Family::from_encoded(definition).unwrap_or_default();
-                    let samples = samples_of(&family, &layout_batch.layout);
+                    let samples = samples_per_window(&family, &layout_batch.layout);
                     let (days, windows) =
-                        days_of(deltas, samples, &mut tenant_batch.ingested, layout_batch)?;
+                        count_windows(deltas, samples, &mut tenant_batch.ingested, layout_batch)?;
                     let decoded_bytes = windows * 2 * size_of::<Delta>()
                         + deltas.bytes().len() * size_of::<(u16, u64)>();
                     tenant_batch.decoded_bytes = tenant_batch.decoded_bytes.max(decoded_bytes);
@@ -137,15 +144,19 @@ impl HeadBatch {
                         return Ok(());
                     }
                     tenant_batch.samples.push(id, points);
-                    let by_day = || points.chunk_by(|a, b| Day::of(a.0) == Day::of(b.0));
-                    for of_day in by_day() {
-                        tenant_batch.ingested.add(Day::of(of_day[0].0), of_day.len() as u64);
+                    let by_day =
+                        || points.chunk_by(|a, b| Day::containing(a.0) == Day::containing(b.0));
+                    for day_points in by_day() {
+                        tenant_batch
+                            .ingested
+                            .add(Day::containing(day_points[0].0), day_points.len() as u64);
                     }
                     let Some(labels) = labels else {
                         indexed_bytes += REFERENCE_BYTES + points_bytes(points);
                         return Ok(());
                     };
-                    let days = Vec::from_iter(by_day().map(|of_day| Day::of(of_day[0].0)));
+                    let days: Vec<_> =
+                        by_day().map(|day_points| Day::containing(day_points[0].0)).collect();
                     indexed_bytes += (days.len() - 1) * labels.len();
                     let series = SeriesRef::Series(id);
                     let is_indexed = |day| active_series.has(tenant, day, id.0);
@@ -155,7 +166,9 @@ impl HeadBatch {
             Ok(())
         })?;
         if has_strays {
-            Err(DecodeError::Bad("batch: it contains groups or series of another shard"))?;
+            return Err(
+                DecodeError::Bad("batch: it contains groups or series of another shard").into()
+            );
         }
         for (_, tenant_batch) in &tenants {
             indexed_bytes +=
@@ -164,7 +177,9 @@ impl HeadBatch {
         Limit::SERIES_BYTES.check(largest_group)?;
         Limit::INDEXED_BYTES.check(indexed_bytes)?;
         tenants.retain(|(_, tenant_batch)| !tenant_batch.is_empty());
-        tenants.iter_mut().for_each(|(_, tenant_batch)| tenant_batch.shrink());
+        for (_, tenant_batch) in &mut tenants {
+            tenant_batch.shrink();
+        }
         // A tenant's references follow the whole set.
         tenants.sort_by(|(a, _), (b, _)| a.cmp(b));
         tenants.dedup_by(|(later, references), (tenant, tenant_batch)| {
@@ -178,12 +193,15 @@ impl HeadBatch {
     }
 
     pub(crate) fn from_exemplars(by_group: ExemplarsByGroup) -> Self {
-        let tenant_batch =
-            |(tenant, exemplars)| (tenant, TenantBatch { exemplars, ..Default::default() });
-        HeadBatch::new(by_group.into_iter().map(tenant_batch))
+        HeadBatch::new(
+            by_group.into_iter().map(|(tenant, exemplars)| {
+                (tenant, TenantBatch { exemplars, ..Default::default() })
+            }),
+        )
     }
 
-    /// The parts must be sorted by tenant. Empty ones are left out.
+    /// Makes a batch from the tenants' parts, which must be sorted by tenant. Empty parts are
+    /// dropped.
     fn new(parts: impl IntoIterator<Item = (Tenant, TenantBatch)>) -> Self {
         let parts = parts.into_iter().filter(|(_, tenant_batch)| !tenant_batch.is_empty());
         let tenants = parts.map(|(tenant, part)| (tenant, Arc::new(part))).collect();
@@ -238,9 +256,9 @@ impl HeadBatch {
     }
 }
 
-/// The days of a group's deltas (mostly one), and the number of its windows. Adds `samples` to
-/// `ingested` for each, and widens the ends of `layout_batch` to include them.
-fn days_of(
+/// Returns the days of a group's deltas (mostly one), and the number of its windows. Adds `samples`
+/// to `ingested` for each window, and widens the ends of `layout_batch` to include it.
+fn count_windows(
     deltas: Deltas<'_>,
     samples: u64,
     ingested: &mut SamplesByDay,
@@ -249,7 +267,7 @@ fn days_of(
     let mut days = Vec::with_capacity(1);
     let mut windows = 0;
     deltas.each(None, &mut Delta::default(), |end, _| {
-        let day = Day::of(end.0);
+        let day = Day::containing(end.0);
         ingested.add(day, samples);
         windows += 1;
         layout_batch.first_end = end.min(layout_batch.first_end);
@@ -280,7 +298,7 @@ impl TenantBatch {
     }
 
     fn merged(&self, later: &TenantBatch) -> Self {
-        let mut layouts = Vec::from_iter(self.layouts.iter().map(Cow::Borrowed));
+        let mut layouts: Vec<_> = self.layouts.iter().map(Cow::Borrowed).collect();
         for theirs in &later.layouts {
             match layouts.binary_search_by_key(&theirs.id, |mine| mine.id) {
                 Ok(at) => layouts[at] = Cow::Owned(layouts[at].merged(theirs)),
@@ -318,7 +336,7 @@ impl TenantBatch {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let exemplars = self.exemplars.values().map(|all| NODE_BYTES * (1 + all.len()));
+        let exemplars = self.exemplars.values().map(|exemplars| NODE_BYTES * (1 + exemplars.len()));
         let deltas = self.layouts.iter().map(LayoutBatch::bytes);
         NODE_BYTES
             + deltas.chain(exemplars).sum::<usize>()
@@ -328,10 +346,11 @@ impl TenantBatch {
     }
 }
 
-/// Finds the deltas of groups. It is fast if the groups are asked for in ascending order.
+/// A cursor that finds the deltas of groups in a batch. It is fast if the groups are asked for in
+/// ascending order.
 pub(crate) struct BatchCursor<'a> {
     batch: &'a LayoutBatch,
-    /// The index of the first group that is not below the latest one.
+    /// The index of the first group whose id is at least the one that was last asked for.
     at: usize,
 }
 
@@ -410,7 +429,7 @@ impl LayoutBatch {
     }
 
     fn bytes(&self) -> usize {
-        let each = size_of::<GroupId>() + size_of::<u32>();
-        NODE_BYTES + self.groups.len() * each + self.deltas.len()
+        let group_bytes = size_of::<GroupId>() + size_of::<u32>();
+        NODE_BYTES + self.groups.len() * group_bytes + self.deltas.len()
     }
 }

@@ -22,18 +22,28 @@ pub(crate) use batch::{BatchCursor, HeadBatch, TenantBatch};
 pub(crate) use pending_index::{IndexEntry, Outline};
 pub(crate) use samples::HeadPoints;
 
+/// The memtable of a shard: the batches that were applied since the last checkpoint.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Head {
     batches: Arc<Vec<Arc<HeadBatch>>>,
     bytes: usize,
 }
 
+/// The data that one batch of the head has for one group or series.
+pub(crate) struct HeadData<Id, Data> {
+    pub(crate) id: Id,
+    /// The number of log entries that were applied up to and including the batch.
+    pub(crate) entry: u64,
+    pub(crate) data: Data,
+}
+
 /// Number of batches above which neighbours are merged.
 const FEW_BATCHES: usize = 8;
 
 impl Head {
-    /// Adds a batch. `written`: number of entries that the checkpoint in progress contains. Batches
-    /// are not merged across that number, nor across a delete.
+    /// Adds a batch, and merges neighbours if there are many. `written` is the number of entries
+    /// that the checkpoint in progress contains. Batches are not merged across that number, nor
+    /// across a delete.
     pub(crate) fn push(&mut self, batch: HeadBatch, written: u64, deletes: &TombstoneSet) {
         let batches = Arc::make_mut(&mut self.batches);
         batches.push(Arc::new(batch));
@@ -51,24 +61,24 @@ impl Head {
         self.measure();
     }
 
-    /// Drops the batches that are stored as rows now: those of the first `applied` entries.
+    /// Drops the batches of the first `applied` entries, which a checkpoint has written.
     pub(crate) fn drop_until(&mut self, applied: u64) {
         Arc::make_mut(&mut self.batches).retain(|batch| batch.until() > applied);
         self.measure();
     }
 
     /// A head with only the batches that reach beyond the first `applied` entries.
-    pub(crate) fn behind(&self, applied: u64) -> Head {
-        let behind = self.batches.iter().filter(|batch| batch.until() > applied);
-        Head { batches: Arc::new(behind.cloned().collect()), ..*self }
+    pub(crate) fn after(&self, applied: u64) -> Head {
+        let after = self.batches.iter().filter(|batch| batch.until() > applied);
+        Head { batches: Arc::new(after.cloned().collect()), ..*self }
     }
 
     fn measure(&mut self) {
         self.bytes = self.batches.iter().map(|batch| batch.bytes()).sum();
     }
 
-    /// The pending entries of a tenant's stored series. With the name of a metric, most series of
-    /// other metrics are left out.
+    /// The pending index entries of a tenant's stored series. If a `metric` name is given, most
+    /// series of other metrics are skipped.
     pub(crate) fn pending_series<'a>(
         &'a self,
         tenant: &'a Tenant,
@@ -77,7 +87,7 @@ impl Head {
         self.for_tenant(tenant).flat_map(move |batch| batch.pending_index.series(metric))
     }
 
-    /// The pending entries of a tenant's groups in some ranges of ids.
+    /// The pending index entries of a tenant's groups in some ranges of ids.
     pub(crate) fn pending_groups<'a>(
         &'a self,
         tenant: &'a Tenant,
@@ -99,15 +109,15 @@ impl Head {
     }
 
     /// Size of the batches that were applied after the first `applied` entries.
-    pub(crate) fn bytes_behind(&self, applied: u64) -> usize {
-        let behind = self.batches.iter().filter(|batch| batch.until() > applied);
-        behind.map(|batch| batch.bytes()).sum()
+    pub(crate) fn bytes_after(&self, applied: u64) -> usize {
+        let later = self.batches.iter().filter(|batch| batch.until() > applied);
+        later.map(|batch| batch.bytes()).sum()
     }
 
-    /// The number of entries that are not in the index yet.
+    /// The number of index entries that no checkpoint has written yet.
     pub(crate) fn pending_entries(&self) -> usize {
-        let of_tenants = self.batches.iter().flat_map(|batch| batch.tenants());
-        of_tenants.map(|(_, tenant_batch)| tenant_batch.pending_index.len()).sum()
+        let parts = self.batches.iter().flat_map(|batch| batch.tenants());
+        parts.map(|(_, tenant_batch)| tenant_batch.pending_index.len()).sum()
     }
 
     pub(crate) fn has(&self, tenant: &Tenant, series_ref: SeriesRef) -> bool {
@@ -125,8 +135,8 @@ impl Head {
     }
 
     pub(crate) fn tenants(&self) -> Vec<&Tenant> {
-        let all = self.batches.iter().flat_map(|batch| batch.tenants());
-        let mut tenants: Vec<_> = all.map(|(tenant, _)| tenant).collect();
+        let parts = self.batches.iter().flat_map(|batch| batch.tenants());
+        let mut tenants: Vec<_> = parts.map(|(tenant, _)| tenant).collect();
         tenants.sort_unstable();
         tenants.dedup();
         tenants
@@ -138,27 +148,31 @@ impl Head {
         &self,
         tenant: &Tenant,
         id: LayoutId,
-    ) -> Vec<(GroupId, u64, Deltas<'_>)> {
-        let mut all = Vec::new();
+    ) -> Vec<HeadData<GroupId, Deltas<'_>>> {
+        let mut by_group = Vec::new();
         for (entry, batch) in self.by_entry(tenant) {
             for layout_batch in batch.layouts.iter().filter(|layout_batch| layout_batch.id == id) {
-                all.extend(layout_batch.groups().map(|(group, deltas)| (group, entry, deltas)));
+                by_group.extend(layout_batch.groups().map(|(id, data)| HeadData {
+                    id,
+                    entry,
+                    data,
+                }));
             }
         }
-        // The sort must be stable. It is fast, since the input consists of sorted runs.
-        all.sort_by_key(|(group, ..)| *group);
-        all
+        // The sort must be stable. It is fast, since the input consists of sorted sequences.
+        by_group.sort_by_key(|part| part.id);
+        by_group
     }
 
     /// A tenant's samples, sorted by series. Those of one series are in the order in which they
     /// were applied, each with the number of entries applied up to it.
-    pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<(SeriesId, u64, HeadPoints<'_>)> {
-        let runs = self.by_entry(tenant).map(|(entry, batch)| {
-            batch.samples.iter().map(move |(id, points)| (id, entry, points))
-        });
-        let mut all = Vec::from_iter(runs.flatten());
-        all.sort_by_key(|(series, ..)| *series);
-        all
+    pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<HeadData<SeriesId, HeadPoints<'_>>> {
+        let mut by_series = Vec::new();
+        for (entry, batch) in self.by_entry(tenant) {
+            by_series.extend(batch.samples.iter().map(|(id, data)| HeadData { id, entry, data }));
+        }
+        by_series.sort_by_key(|part| part.id);
+        by_series
     }
 }
 

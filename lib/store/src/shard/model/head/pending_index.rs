@@ -12,34 +12,38 @@ use crate::definition::{Definition, SeriesRef};
 use crate::family::Day;
 use crate::shard::model::contents::NameFilter;
 
+/// The index entries of one tenant's batch that no checkpoint has written yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {
-    /// In the order of their keys and ids, once the batch is complete.
+    /// The entries. They are sorted by key and id once the batch is complete.
     entries: Vec<PackedEntry>,
-    /// The entries for several days of a series share one definition.
+    /// The encoded definitions, one after the other. The entries for several days of a series share
+    /// one.
     definitions: Vec<u8>,
     /// The size of the definitions of all entries, which the checkpoint writes into the index of
     /// each day.
     indexed_bytes: usize,
-    /// The [names](Field::name) of the dimensions and external labels that any of its groups has.
+    /// The [names](Field::name) of the dimensions and external labels that any of the groups has.
     label_fields: BTreeSet<String>,
-    /// The days on which it has groups.
-    days_of_groups: BTreeSet<Day>,
-    /// The metric names of its stored series.
+    /// The days for which there are entries of groups.
+    group_days: BTreeSet<Day>,
+    /// The metric names of the stored series.
     metrics: NameFilter,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct PackedEntry {
-    /// It is [`GROUP_KEY`] for a group, whose id begins with its family and service, and the
-    /// [`key_of`] its metric name for a series. So a query looks only at a few of the entries.
+    /// The first sort key, which lets a query look at only a few of the entries. For a series it is
+    /// the [`metric_key`] of its metric name. For a group it is [`GROUP_KEY`], since a group's id
+    /// already begins with its family and service.
     key: u16,
     series_ref: SeriesRef,
     day: Day,
     outline: Outline,
     service: u64,
-    /// Where its definition begins and ends in `definitions`.
+    /// The offset in `definitions` at which the entry's definition begins.
     begin: u32,
+    /// The offset in `definitions` at which the entry's definition ends.
     end: u32,
 }
 
@@ -107,8 +111,8 @@ fn read_series(labels: &[u8]) -> (&[u8], Outline) {
 const GROUP_KEY: u16 = 0;
 const FIRST_SERIES_KEY: u16 = 1;
 
-/// A hash of a metric's name that is not the key of groups.
-fn key_of(metric: &[u8]) -> u16 {
+/// Hashes a metric name to the sort key of its series. The result is never [`GROUP_KEY`].
+fn metric_key(metric: &[u8]) -> u16 {
     metric
         .iter()
         .fold(0u16, |hash, byte| hash.wrapping_mul(31).wrapping_add((*byte).into()))
@@ -134,13 +138,13 @@ impl PendingIndex {
         self.indexed_bytes += days.len() * definition.len();
         let (key, (outline, service)) = match series_ref {
             SeriesRef::Group(_) => {
-                self.days_of_groups.extend(&days);
+                self.group_days.extend(&days);
                 (GROUP_KEY, self.add_fields(definition))
             }
             SeriesRef::Series(_) => {
                 let (metric, outline) = read_series(definition);
                 self.metrics.add(NameFilter::for_name(metric));
-                (key_of(metric), (outline, 0))
+                (metric_key(metric), (outline, 0))
             }
         };
         self.entries.extend(days.into_iter().map(|day| PackedEntry {
@@ -157,7 +161,7 @@ impl PendingIndex {
     pub(crate) fn add(&mut self, later: &PendingIndex) {
         let (offset, _) = self.push_definitions(&later.definitions);
         self.indexed_bytes += later.indexed_bytes;
-        self.days_of_groups.extend(&later.days_of_groups);
+        self.group_days.extend(&later.group_days);
         self.metrics.add(later.metrics);
         self.label_fields.extend(later.label_fields.iter().cloned());
         self.entries.extend(later.entries.iter().map(|entry| PackedEntry {
@@ -168,7 +172,8 @@ impl PendingIndex {
         self.sort();
     }
 
-    /// Has to follow the last [`insert`](Self::insert). The entries of a series stay together.
+    /// Sorts the entries by key and id, so that those of a series stay together. Call it after the
+    /// last [`insert`](Self::insert).
     pub(crate) fn sort(&mut self) {
         self.entries.sort_by_key(|entry| (entry.key, entry.series_ref));
     }
@@ -186,10 +191,10 @@ impl PendingIndex {
     }
 
     pub(crate) fn has_groups_on(&self, days: &RangeInclusive<Day>) -> bool {
-        self.days_of_groups.range(days.clone()).next().is_some()
+        self.group_days.range(days.clone()).next().is_some()
     }
 
-    /// The dimensions and the external labels of all its groups of spans.
+    /// The names of the dimensions and external labels of all groups of spans in these entries.
     pub(crate) fn label_fields(&self) -> impl Iterator<Item = &str> {
         self.label_fields.iter().map(String::as_str)
     }
@@ -200,19 +205,20 @@ impl PendingIndex {
         ids: &RangeInclusive<GroupId>,
     ) -> impl Iterator<Item = IndexEntry<'a>> + use<'a> {
         // All groups sort before all series.
-        let [first, last] = [ids.start(), ids.end()].map(|id| SeriesRef::Group(*id));
+        let first = SeriesRef::Group(*ids.start());
+        let last = SeriesRef::Group(*ids.end());
         let from = self.entries.partition_point(|entry| entry.series_ref < first);
         let wanted = self.entries[from..].iter().take_while(move |entry| entry.series_ref <= last);
         wanted.map(|entry| self.unpack(entry))
     }
 
-    /// The entries of stored series. With the name of a metric, most series of other metrics are
-    /// left out.
+    /// The entries of stored series. If a `metric` name is given, most series of other metrics are
+    /// skipped.
     pub(crate) fn series<'a>(
         &'a self,
         metric: Option<&str>,
     ) -> impl Iterator<Item = IndexEntry<'a>> + use<'a> {
-        let key = metric.map(|name| key_of(name.as_bytes()));
+        let key = metric.map(|name| metric_key(name.as_bytes()));
         self.with_keys(key.unwrap_or(FIRST_SERIES_KEY), key.unwrap_or(u16::MAX))
     }
 
@@ -261,7 +267,7 @@ impl PendingIndex {
         (outline.with(family.key().as_bytes()), service)
     }
 
-    /// Returns where the bytes begin and end.
+    /// Appends bytes to `definitions`, and returns the offsets at which they begin and end.
     fn push_definitions(&mut self, bytes: &[u8]) -> (u32, u32) {
         self.definitions.extend_from_slice(bytes);
         let end =

@@ -9,13 +9,15 @@ use std::cmp::Ordering;
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Point, SampleValue, SeriesId, keep_first_values};
 
+/// The encoded samples of one tenant's batch, by series.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SampleBatch {
-    /// In ascending order.
+    /// The ids of the series, in ascending order.
     series: Vec<SeriesId>,
     /// For each series, where its part of `points` ends.
     ends: Vec<u32>,
-    /// The times of each series ascend.
+    /// The encoded samples of all series, one series after the other. The times of each series
+    /// ascend.
     points: Vec<u8>,
 }
 
@@ -26,9 +28,10 @@ pub(crate) struct HeadPoints<'a> {
     previous: (i64, u64),
 }
 
-/// What the first sample of a series is compared with.
+/// The time and the float bits from which the first sample of a series is encoded as a difference.
 const ORIGIN: (i64, u64) = (0, 0);
-/// Stands in the place of the shift if the bytes of a histogram or an exemplar follow.
+/// The marker that is written in place of the shift if the bytes of a histogram or an exemplar
+/// follow.
 const COMPOSITE: u8 = u8::MAX;
 
 impl SampleBatch {
@@ -38,8 +41,8 @@ impl SampleBatch {
         self.push_encoded(id, &[]);
     }
 
-    /// Merges it with a batch that was applied later. Also returns how many samples of that one
-    /// were dropped, since their time had another value.
+    /// Merges this batch with one that was applied later. Also returns how many samples of the
+    /// later batch were dropped, since their time already had another value.
     pub(super) fn merged(&self, later: &SampleBatch) -> (SampleBatch, u64) {
         let series = self.series.len().max(later.series.len());
         let mut merged = SampleBatch {
@@ -102,7 +105,7 @@ impl SampleBatch {
         let mut after = HeadPoints::new(later);
         if let Some(first @ (_, SampleValue::Float(_))) = after.next() {
             let mut before = HeadPoints::new(earlier);
-            before.by_ref().for_each(drop);
+            while before.next().is_some() {}
             if first.0 > before.previous.0 {
                 self.points.extend_from_slice(earlier);
                 self.write_points(before.previous, &[first]);
@@ -110,13 +113,14 @@ impl SampleBatch {
                 return 0;
             }
         }
-        let mut points = Vec::from_iter(HeadPoints::new(earlier).chain(HeadPoints::new(later)));
+        let mut points: Vec<_> = HeadPoints::new(earlier).chain(HeadPoints::new(later)).collect();
         let conflicts = keep_first_values(&mut points);
         self.push(id, &points);
         conflicts
     }
 
-    /// `previous` is the time of the sample before them, and the bits of the last float.
+    /// Encodes and appends points. `previous` is the time of the sample before them, and the bits
+    /// of the last float.
     fn write_points(&mut self, mut previous: (i64, u64), points: &[Point]) {
         let mut w = Writer::onto(std::mem::take(&mut self.points));
         for (time_ms, value) in points {
@@ -205,8 +209,11 @@ mod tests {
     fn batch(samples: &Samples) -> SampleBatch {
         let mut batch = SampleBatch::default();
         for (id, points) in samples {
-            let points = points.iter().map(|(time_ms, bits)| (*time_ms, SampleValue::Float(*bits)));
-            batch.push(SeriesId(*id), &Vec::from_iter(points));
+            let points: Vec<_> = points
+                .iter()
+                .map(|(time_ms, bits)| (*time_ms, SampleValue::Float(*bits)))
+                .collect();
+            batch.push(SeriesId(*id), &points);
         }
         batch
     }
@@ -223,7 +230,7 @@ mod tests {
                 }
             }
             let found = merged.iter().map(|(id, points)| (id.0, points.map(|(time_ms, value)| (time_ms, value.float().to_bits())).collect()));
-            prop_assert_eq!((Samples::from_iter(found), conflicts), (first, expected_conflicts));
+            prop_assert_eq!((found.collect::<Samples>(), conflicts), (first, expected_conflicts));
         }
     }
 }

@@ -23,18 +23,18 @@ pub(super) struct Collector<'a> {
     pub(super) known: &'a mut Known,
 }
 
-/// A group or a stored series that matches.
+/// A group or a stored series that matches the request of a listing.
 struct Member {
     id: u128,
     family: Option<Family>,
     labels: Labels,
-    /// For each of its series, the labels that are added to `labels`.
+    /// For each Prometheus series of this member, the labels that are added to `labels`.
     derived: Arc<[Labels]>,
 }
 
 impl Collector<'_> {
-    /// Adds those definitions that match. Each comes with whether a delete may have hidden all its
-    /// data.
+    /// Adds the definitions that match to the listing. Each comes with a flag that is true if a
+    /// delete may have hidden all its data; these are added only if data is left.
     pub(super) async fn add_definitions(
         &mut self,
         definitions: Vec<(Definition, bool)>,
@@ -56,7 +56,7 @@ impl Collector<'_> {
             }
         }
         consume_budget().await;
-        // Names and values count only as memory.
+        // Names and values are not charged by size, but the budget may still end the read.
         self.view.charge(0)
     }
 
@@ -66,7 +66,8 @@ impl Collector<'_> {
         definition: Definition,
     ) -> tributary_disk::Result<bool> {
         let Some(member) = self.member(definition) else { return Ok(false) };
-        self.add(&member).map(|()| true)
+        self.add(&member)?;
+        Ok(true)
     }
 
     fn member(&mut self, definition: Definition) -> Option<Member> {
@@ -105,7 +106,9 @@ impl Collector<'_> {
         let known = self.listing.series().len();
         for derived in member.derived.iter() {
             let mut labels = member.labels.clone();
-            derived.iter().for_each(|(name, value)| labels.set(name, value));
+            for (name, value) in derived.iter() {
+                labels.set(name, value);
+            }
             self.listing.add(&labels);
         }
         self.view.charge((self.listing.series().len() - known) * member.labels.bytes())

@@ -14,9 +14,9 @@ use crate::run::SeriesKind;
 use crate::shard::model::view::View;
 use crate::shard::read::windows::{WindowRequest, WindowVisitor};
 
-/// The length of the range in which data is looked for first.
+/// The length of the first time slice in which [`ListedDeletes::with_data`] looks for data.
 const FIRST_SLICE_MS: i64 = 600_000;
-/// How many times longer each further range is.
+/// The factor by which each further time slice is longer than the one before.
 const SLICE_GROWTH: i64 = 16;
 
 /// The deletes that match groups or series of the listed kind in a shard.
@@ -28,7 +28,7 @@ pub(super) struct ListedDeletes<'a> {
     /// The range whose days are listed.
     data_range: TimeRange,
     deletes: Vec<&'a DeleteCommand>,
-    is_of_series: bool,
+    is_for_stored_series: bool,
 }
 
 impl<'a> ListedDeletes<'a> {
@@ -39,14 +39,14 @@ impl<'a> ListedDeletes<'a> {
         requested: TimeRange,
         data_range: TimeRange,
     ) -> Self {
-        let is_of_series = kind == SeriesKind::Series;
+        let is_for_stored_series = kind == SeriesKind::Series;
         let is_listed = |delete: &&DeleteCommand| {
-            let ids = if is_of_series { delete.series.len() } else { delete.groups.len() };
+            let ids = if is_for_stored_series { delete.series.len() } else { delete.groups.len() };
             delete.tenant == *tenant && ids > 0
         };
         let tombstones = view.deletes.iter().filter(|tombstone| !tombstone.is_expired_series);
         let deletes = tombstones.map(|tombstone| &*tombstone.delete).filter(is_listed).collect();
-        ListedDeletes { view, tenant, requested, data_range, deletes, is_of_series }
+        ListedDeletes { view, tenant, requested, data_range, deletes, is_for_stored_series }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -58,10 +58,11 @@ impl<'a> ListedDeletes<'a> {
         self.deletes.iter().any(|delete| self.affects(delete, day))
     }
 
-    /// Whether it proves nothing that the index of this day has this group or series.
+    /// Whether a delete may have hidden this group or series, so that its entry in the index of
+    /// this day does not prove that it has data.
     pub(super) fn may_hide(&self, id: u128, day: Day) -> bool {
         let has_id = |delete: &DeleteCommand| {
-            if self.is_of_series {
+            if self.is_for_stored_series {
                 delete.series.binary_search(&SeriesId(id)).is_ok()
             } else {
                 delete.groups.binary_search(&GroupId(id)).is_ok()
@@ -99,12 +100,12 @@ impl<'a> ListedDeletes<'a> {
         to_ms: i64,
     ) -> tributary_disk::Result<Vec<bool>> {
         let tenant = self.tenant;
-        if self.is_of_series {
-            let ids = Vec::from_iter(ids.iter().copied().map(SeriesId));
+        if self.is_for_stored_series {
+            let ids: Vec<_> = ids.iter().copied().map(SeriesId).collect();
             let samples = self.view.samples(tenant, &ids, from_ms, to_ms).await?;
             return Ok(samples.iter().map(|points| !points.is_empty()).collect());
         }
-        let ids = Vec::from_iter(ids.iter().copied().map(GroupId));
+        let ids: Vec<_> = ids.iter().copied().map(GroupId).collect();
         let windows = WindowRequest {
             range: TimeRange { from_ms, to_ms },
             sums: false,
@@ -138,7 +139,7 @@ impl View {
         let listed = ListedDeletes::new(self, tenant, kind, range, range);
         let mut ids = BTreeSet::new();
         for delete in listed.deletes.iter().filter(|delete| listed.affects(delete, day)) {
-            if listed.is_of_series {
+            if listed.is_for_stored_series {
                 ids.extend(delete.series.iter().map(|id| id.0));
             } else {
                 ids.extend(delete.groups.iter().map(|id| id.0));
@@ -148,11 +149,12 @@ impl View {
     }
 }
 
-/// Finds out which groups have a window that gives them samples in the requested range.
+/// A visitor that finds out which groups have a window that gives them samples in the requested
+/// range.
 struct WindowSearch {
     requested: TimeRange,
-    /// Whether all of that range is deleted for the present group. Windows around the range then
-    /// give no samples in it.
+    /// Whether the whole requested range is deleted for the current group. Windows around the range
+    /// then give no samples in it.
     is_covered: bool,
     /// The result for each group so far.
     found: Vec<bool>,

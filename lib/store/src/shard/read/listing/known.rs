@@ -11,19 +11,23 @@ use crate::listing::{Listing, ListingSubject};
 use crate::shard::model::head::{IndexEntry, Outline};
 use crate::shard::read::find::required_value;
 
+/// What a listing has learned from the shards so far, and reuses in the next shard.
 #[derive(Default)]
 pub(super) struct Known {
     /// The outlines of the head's entries that have been listed.
     outlines: BTreeSet<Outline>,
-    /// The service of the last of these. The entries of a service are neighbours.
+    /// The hash of the service of the entry that was listed last. The entries of a service are
+    /// neighbours.
     last_service: u64,
     /// The derived labels of each family so far. Data other than span metrics has no family here.
     derived: BTreeMap<Option<Family>, Arc<[Labels]>>,
-    /// The names or values in these labels that the listing lacked when they were last asked for.
+    /// For each family, the names or values in its derived labels that the listing still lacked at
+    /// the last call of `unlisted`.
     unlisted: BTreeMap<Option<Family>, BTreeSet<String>>,
 }
 
-/// How much of an entry of the head has to equal one that was listed, so that it adds nothing.
+/// How much of a head entry must equal an entry that was already listed for it to be skipped,
+/// because it would add nothing.
 #[derive(Clone, Copy)]
 pub(super) enum Depth {
     Outline,
@@ -32,7 +36,7 @@ pub(super) enum Depth {
 }
 
 impl Depth {
-    pub(super) fn of(subject: &ListingSubject, data: ListedData<'_>) -> Self {
+    pub(super) fn new(subject: &ListingSubject, data: ListedData<'_>) -> Self {
         match (subject, data) {
             (ListingSubject::Names, _) => Depth::Outline,
             (ListingSubject::Values(label), _) if label == METRIC_NAME => Depth::Outline,
@@ -57,7 +61,7 @@ impl Known {
         }
     }
 
-    /// Notes an entry all of whose names or values the listing has.
+    /// Records that the listing has all names or values of an entry.
     pub(super) fn note_listed(&mut self, entry: &IndexEntry<'_>) {
         self.outlines.insert(entry.outline);
         self.last_service = entry.service;
@@ -107,8 +111,9 @@ impl Known {
         derived: &[Labels],
         listing: &Listing,
     ) -> &BTreeSet<String> {
-        let all = || derived.iter().flat_map(|of| listing.texts_of(of)).map(Into::into).collect();
-        let texts = self.unlisted.entry(family).or_insert_with(all);
+        let texts = self.unlisted.entry(family).or_insert_with(|| {
+            derived.iter().flat_map(|labels| listing.texts_in(labels)).map(Into::into).collect()
+        });
         texts.retain(|text| listing.wants_text(text));
         texts
     }

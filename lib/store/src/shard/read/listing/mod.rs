@@ -54,13 +54,13 @@ const PARTS_PER_STEP: usize = 8;
 /// Number of groups or series whose definitions are in memory together.
 const DEFINITIONS_PER_STEP: usize = 128;
 
-/// The groups or series whose definitions were looked at, each with whether a delete may have
-/// hidden its data on all its days so far.
+/// The groups or series whose definitions have been examined. The value is true if a delete may
+/// have hidden the data on all days examined so far.
 type SeenIds = BTreeMap<u128, bool>;
 
-/// Lists the matching groups or series of some shards. Each shard comes with the range of the
-/// windows or stored samples that give a series samples in the request's range. Its days are
-/// searched.
+/// Lists the label names, label values or series of the matching groups or stored series in some
+/// shards. Each shard comes with the time range of the windows or stored samples that give a series
+/// samples in the request's range. The index of each day in that range is searched.
 ///
 /// The shards are read one after the other, so that each skips what the earlier ones have found.
 pub async fn list(
@@ -81,8 +81,11 @@ pub async fn list(
     let identity = request.identity();
     let hash = xxh3_64(identity.as_bytes());
     // The listings are spread over the caches of all shards.
-    let home = searches.get(hash as usize % searches.len().max(1)).filter(|_| can_keep);
-    let cache = home.map(|search| &search.view.index_cache);
+    let cache = if can_keep {
+        searches.get(hash as usize % searches.len().max(1)).map(|search| &search.view.index_cache)
+    } else {
+        None
+    };
     let kept = cache.and_then(|cache| cache.listing(hash));
     let kept = kept.filter(|kept| kept.is_for(&identity, &shards));
     let is_current = |kept: &&Arc<KeptListing>| {
@@ -93,8 +96,10 @@ pub async fn list(
         return Ok(kept.listing.clone());
     }
 
-    let empty = || Listing::new(request.subject.clone(), request.limit);
-    let mut listing = kept.as_ref().map_or_else(empty, |kept| kept.listing.clone());
+    let mut listing = match &kept {
+        Some(kept) => kept.listing.clone(),
+        None => Listing::new(request.subject.clone(), request.limit),
+    };
     let mut known = Known::default();
     let mut id_ranges = None;
     for (at, ShardSearch { view, deletes }) in searches.into_iter().enumerate() {
@@ -105,21 +110,22 @@ pub async fn list(
             continue;
         }
         let listed = listed.unwrap_or_default();
-        let parts = view.catalogue.parts_of(request.tenant, request.data.kind(), days);
+        let parts = view.catalogue.index_parts(request.tenant, request.data.kind(), days);
         let checkpoint = parts.iter().map(|part| part.last_checkpoint).max().unwrap_or_default();
         *position = IndexPosition { checkpoint, applied: view.applied };
         let id_ranges = id_ranges.get_or_insert_with(|| known.id_ranges(request));
         let mut collector =
             Collector { view, request, deletes, listing: &mut listing, known: &mut known };
-        let head = view.head.behind(listed.applied);
+        let head = view.head.after(listed.applied);
         if matches!(request.data, ListedData::StoredSeries) {
             let entries = head.pending_series(request.tenant, metric_name(&matchers));
             collector.add_head(entries, days).await?;
         } else {
             collector.add_head(head.pending_groups(request.tenant, id_ranges), days).await?;
         }
-        let is_new = |part: &&Run| part.last_checkpoint > listed.checkpoint;
-        collector.add_index(parts.iter().filter(is_new).collect()).await?;
+        let new_parts =
+            parts.iter().filter(|part| part.last_checkpoint > listed.checkpoint).collect();
+        collector.add_index(new_parts).await?;
     }
     if let Some(cache) = cache {
         cache.keep_listing(
@@ -137,7 +143,8 @@ struct ShardSearch<'a> {
 }
 
 impl<'a> ShardSearch<'a> {
-    /// Also returns the days that it searches. `None` if the shard can have no matching series.
+    /// Prepares the search of one shard, and describes the days that it covers. Returns `None` if
+    /// the shard can have no matching series.
     fn new(
         view: &'a View,
         request: ListingRequest<'a>,
@@ -149,8 +156,7 @@ impl<'a> ShardSearch<'a> {
         {
             return None;
         }
-        let days =
-            view.retained_days(tenant, data.kind(), (data_range.from_ms, data_range.to_ms))?;
+        let days = view.retained_days(tenant, data.kind(), data_range)?;
         let position = IndexPosition::default();
         let deletes = ListedDeletes::new(view, tenant, data.kind(), request.range, data_range);
         let listed = ListedShard { dir: Arc::downgrade(&view.dir), days, position };
@@ -164,7 +170,7 @@ impl Collector<'_> {
         entries: impl Iterator<Item = IndexEntry<'_>>,
         days: &RangeInclusive<Day>,
     ) -> tributary_disk::Result<()> {
-        let depth = Depth::of(self.listing.subject(), self.request.data);
+        let depth = Depth::new(self.listing.subject(), self.request.data);
         let mut doubtful = Vec::new();
         let mut counts = ReadCounts::default();
         let mut steps = 0;
@@ -193,8 +199,8 @@ impl Collector<'_> {
         self.add_definitions(doubtful).await
     }
 
-    /// Whether an entry is worth decoding. For values, that can be told from its fields once
-    /// another entry with its outline has been listed.
+    /// Whether a head entry may add something to the listing, and so is worth decoding. For values,
+    /// its fields show that once another entry with its outline has been listed.
     fn may_add(&self, entry: &IndexEntry<'_>) -> bool {
         let ListingSubject::Values(label) = self.listing.subject() else { return true };
         let mut may_add =
@@ -219,7 +225,8 @@ impl Collector<'_> {
         Ok(())
     }
 
-    /// Each step reads the rows of all these parts in one scan.
+    /// Adds the matching series of some index parts. Each step reads the rows of all these parts in
+    /// one scan.
     async fn add_parts(&mut self, runs: &[&Run], seen: &mut SeenIds) -> tributary_disk::Result<()> {
         let view = self.view;
         let directories = view.directories(runs).await?;
@@ -256,18 +263,19 @@ impl Collector<'_> {
             view.each_member(run, &unsettled, add).await?;
             let mut needed = part.add_members(unsettled, members, self);
             needed.retain(|(member, may_be_deleted)| {
-                let is_news = seen.get(&member.id).is_none_or(|was| *was && !may_be_deleted);
-                if is_news {
+                let is_new = seen.get(&member.id).is_none_or(|was| *was && !may_be_deleted);
+                if is_new {
                     seen.insert(member.id, *may_be_deleted);
                 }
-                is_news
+                is_new
             });
             self.add_members(run, &needed).await?;
         }
         Ok(())
     }
 
-    /// Each member comes with whether a delete may have hidden its data on the part's day.
+    /// Decodes the definitions of a part's members, and adds those that match. Each member comes
+    /// with a flag that is true if a delete may have hidden its data on the part's day.
     async fn add_members(
         &mut self,
         part: &Run,

@@ -20,9 +20,11 @@ pub(super) struct PartListing<'a> {
     directory: &'a Directory,
     labels: PartLabels<'a>,
     search: Search<'a>,
-    /// The families of span metrics, if the part has any but that of spans.
+    /// The scan of the field with the metric family. `None` unless span metrics are listed, and the
+    /// part has a family other than that of spans.
     families: Option<TermScan>,
-    /// Whether the terms tell both which series match and what the subject asks of them.
+    /// Whether the terms alone show both which series match and their listed names or values, so
+    /// that no definitions are needed.
     has_exact_terms: bool,
     selected: RoaringBitmap,
     /// The scans that follow the selection. With a label's name, a scan finds the series that lack
@@ -33,14 +35,14 @@ pub(super) struct PartListing<'a> {
 }
 
 impl<'a> PartListing<'a> {
-    /// Returns `None` if no series can match.
+    /// Begins the listing of an index part. Returns `None` if no series in it can match.
     pub(super) fn new<'c: 'a>(
         run: &'a Run,
         directory: &'a Directory,
         collector: &Collector<'c>,
     ) -> Option<Self> {
         let request = collector.request;
-        let labels = PartLabels::of(directory, request.data);
+        let labels = PartLabels::new(directory, request.data);
         let (ambiguous, clear): (Vec<_>, Vec<_>) = request
             .matchers
             .iter()
@@ -48,7 +50,7 @@ impl<'a> PartListing<'a> {
             .partition(|matcher| labels.is_ambiguous(matcher.name()));
         let with_fields = clear
             .into_iter()
-            .map(|matcher| (matcher, Vec::from_iter(labels.field(matcher.name()))));
+            .map(|matcher| (matcher, labels.field(matcher.name()).into_iter().collect()));
         let search = Search::from_fields(directory, with_fields)?;
         let has_exact_terms = ambiguous.is_empty()
             && match collector.listing.subject() {
@@ -72,10 +74,10 @@ impl<'a> PartListing<'a> {
         })
     }
 
-    /// The rows for [`select`](Self::select).
+    /// The term rows that [`select`](Self::select) needs.
     pub(super) fn selection_rows(&self) -> BTreeSet<u32> {
-        let of_families = self.families.iter().flat_map(TermScan::rows);
-        self.search.rows().iter().copied().chain(of_families).collect()
+        let family_rows = self.families.iter().flat_map(TermScan::rows);
+        self.search.rows().iter().copied().chain(family_rows).collect()
     }
 
     /// Finds the series that match, and their derived labels.
@@ -95,8 +97,8 @@ impl<'a> PartListing<'a> {
             let known = postings.into_iter().map(|(key, series)| (Family::from_key(&key), series));
             known.filter(|(family, _)| family.is_some()).collect()
         } else {
-            let is_of_spans = matches!(data, ListedData::SpanMetrics { .. });
-            vec![(is_of_spans.then_some(Family::Spans), matching)]
+            let lists_spans = matches!(data, ListedData::SpanMetrics { .. });
+            vec![(lists_spans.then_some(Family::Spans), matching)]
         };
         for (family, series) in by_family {
             let derived = collector.known.derived(data, family.clone());
@@ -132,7 +134,7 @@ impl<'a> PartListing<'a> {
         }
     }
 
-    /// The rows for [`add_terms`](Self::add_terms).
+    /// The term rows that [`add_terms`](Self::add_terms) needs.
     pub(super) fn term_rows(&self) -> BTreeSet<u32> {
         self.scans.iter().flat_map(|(_, scan)| scan.rows()).collect()
     }
@@ -166,19 +168,23 @@ impl<'a> PartListing<'a> {
         Ok(())
     }
 
-    /// The series that [`add_members`](Self::add_members) needs.
+    /// The series that the terms could not settle, and whose member rows
+    /// [`add_members`](Self::add_members) therefore needs.
     pub(super) fn unsettled(&self) -> MatchedOrdinals {
         let mut ordinals = RoaringBitmap::new();
         if self.has_exact_terms {
-            self.candidates.iter().for_each(|(_, series)| ordinals |= series);
+            for (_, series) in &self.candidates {
+                ordinals |= series;
+            }
         } else {
             ordinals.clone_from(&self.selected);
         }
-        MatchedOrdinals::of(self.directory, ordinals)
+        MatchedOrdinals::from_ordinals(self.directory, ordinals)
     }
 
-    /// Adds the candidates that a series has which no delete touches. `members` are the unsettled
-    /// series. Returns those whose definitions are needed, each with whether it may be deleted.
+    /// Adds each candidate name or value that has a series which no delete touches. `members` are
+    /// the unsettled series. Returns the members whose definitions are still needed, each with a
+    /// flag that is true if it may be deleted.
     pub(super) fn add_members(
         self,
         unsettled: MatchedOrdinals,
@@ -188,13 +194,18 @@ impl<'a> PartListing<'a> {
         let day = self.run.day();
         let may_hide = |member: &Member| collector.deletes.may_hide(member.id, day);
         if !self.has_exact_terms {
-            let with_doubts = members.into_iter().map(|member| (may_hide(&member), member));
-            return with_doubts.map(|(may_be_deleted, member)| (member, may_be_deleted)).collect();
+            return members
+                .into_iter()
+                .map(|member| {
+                    let may_be_deleted = may_hide(&member);
+                    (member, may_be_deleted)
+                })
+                .collect();
         }
         let ordinals = unsettled.into_ordinals();
-        let deleted = ordinals.iter().zip(members).filter(|(_, member)| may_hide(member));
-        let deleted = Vec::from_iter(deleted);
-        let deleted_ordinals = RoaringBitmap::from_iter(deleted.iter().map(|(at, _)| *at));
+        let deleted: Vec<_> =
+            ordinals.iter().zip(members).filter(|(_, member)| may_hide(member)).collect();
+        let deleted_ordinals: RoaringBitmap = deleted.iter().map(|(at, _)| *at).collect();
         let mut doubtful = RoaringBitmap::new();
         for (text, series) in &self.candidates {
             if series.is_subset(&deleted_ordinals) {

@@ -18,13 +18,14 @@ pub(super) struct PartLabels<'a> {
 }
 
 impl<'a> PartLabels<'a> {
-    pub(super) fn of(directory: &'a Directory, data: ListedData<'_>) -> Self {
-        let labelled = |field: &'a IndexField| Some((data.label_of(&field.name)?, field));
-        let mut fields = Vec::from_iter(directory.fields().iter().filter_map(labelled));
+    pub(super) fn new(directory: &'a Directory, data: ListedData<'_>) -> Self {
+        let labelled = |field: &'a IndexField| Some((data.label_for_field(&field.name)?, field));
+        let mut fields: Vec<_> = directory.fields().iter().filter_map(labelled).collect();
         let mut has_namespaced_jobs = false;
         if data.derives(JOB) {
             has_namespaced_jobs = fields.iter().any(|(label, _)| label == SERVICE_NAMESPACE);
-            let service = directory.fields().iter().find(|of| of.name == Field::Service.name());
+            let service =
+                directory.fields().iter().find(|field| field.name == Field::Service.name());
             fields.extend(service.map(|service| (JOB.into(), service)));
         }
         let mut conflicts = BTreeSet::new();
@@ -40,12 +41,13 @@ impl<'a> PartLabels<'a> {
         PartLabels { fields, conflicts, has_namespaced_jobs }
     }
 
-    /// The field that holds a label which is not ambiguous. `None` if nothing has the label.
+    /// The field that holds a label, which must not be ambiguous. `None` if no field holds the
+    /// label.
     pub(super) fn field(&self, label: &str) -> Option<&'a IndexField> {
         self.fields.iter().find(|(other, _)| other == label).map(|(_, field)| *field)
     }
 
-    /// Whether it depends on a group's other labels which field this label holds, if any.
+    /// Whether the field that holds a label, if any, depends on the other labels of a group.
     pub(super) fn is_ambiguous(&self, label: &str) -> bool {
         self.conflicts.contains(Naming::unexported_label(label))
             || (self.has_namespaced_jobs && label == JOB)

@@ -27,13 +27,14 @@ impl PartRows {
             consume_budget().await;
         }
         let mut found = view.term_rows(&rows).await?.into_iter();
-        let of_part = |(_, numbers): (&Run, BTreeSet<u32>)| {
-            PartRows(numbers.into_iter().zip(found.by_ref()).collect())
-        };
-        Ok(wanted.into_iter().map(of_part).collect())
+        Ok(wanted
+            .into_iter()
+            .map(|(_, numbers)| PartRows(numbers.into_iter().zip(found.by_ref()).collect()))
+            .collect())
     }
 
-    /// Rows that were not read are left out, which their reader reports as damage.
+    /// Returns the rows with these numbers. Rows that were not read are skipped, which their reader
+    /// reports as damage.
     pub(super) fn rows(&self, numbers: impl Iterator<Item = u32>) -> Vec<Arc<TermRow>> {
         numbers.filter_map(|number| self.0.get(&number).cloned()).collect()
     }

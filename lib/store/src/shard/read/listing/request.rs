@@ -15,18 +15,21 @@ use crate::run::SeriesKind;
 pub struct ListingRequest<'a> {
     pub tenant: &'a Tenant,
     pub data: ListedData<'a>,
-    /// For span metrics, none of them may be on a derived label.
+    /// The matchers that select groups or series. For span metrics, none of them may be on a
+    /// derived label.
     pub matchers: &'a [&'a Matcher],
     /// The range that the client has asked for.
     pub range: TimeRange,
     pub subject: &'a ListingSubject,
     pub limit: usize,
-    /// A text that differs whenever the naming, the derived labels or the matchers do.
+    /// A text that identifies the selector in the cache of listings. It must differ whenever the
+    /// naming, the derived labels or the matchers do.
     pub selector: &'a str,
 }
 
 impl ListingRequest<'_> {
-    /// A text that is equal for requests that differ at most in their range.
+    /// The key of the request in the cache of listings. It is equal for requests that differ at
+    /// most in their range.
     pub(super) fn identity(&self) -> String {
         let ListingRequest { tenant, data, subject, limit, selector, .. } = self;
         format!("{tenant:?} {:?} {subject:?} {limit} {selector}", std::mem::discriminant(data))
@@ -45,8 +48,9 @@ pub enum ListedData<'a> {
     StoredSeries,
 }
 
-/// Returns the selected series of a family's groups, each as the labels that it adds to those of
-/// its group: `__name__` and `le`. A family without any is not selected.
+/// A function that returns the selected Prometheus series of a family's groups, each as the labels
+/// that it adds to those of its group: `__name__` and `le`. An empty result means that the family
+/// is not selected.
 pub type DerivedLabels<'a> = &'a (dyn Fn(&Family) -> Arc<[Labels]> + Sync);
 
 impl ListedData<'_> {
@@ -58,7 +62,7 @@ impl ListedData<'_> {
     }
 
     /// The label that a field of the index becomes if no other field conflicts with it.
-    pub(super) fn label_of(self, field: &str) -> Option<Cow<'_, str>> {
+    pub(super) fn label_for_field(self, field: &str) -> Option<Cow<'_, str>> {
         match self {
             ListedData::SpanMetrics { naming, .. } => match Field::from_name(field)? {
                 Field::Family | Field::Label(_) => None,
@@ -80,7 +84,8 @@ impl ListedData<'_> {
         }
     }
 
-    /// Whether this is the label `job`, and span metrics derive it from other labels.
+    /// Whether `label` is `job`, and the listed data is span metrics that derive it from other
+    /// labels.
     pub(super) fn derives(self, label: &str) -> bool {
         matches!(self, ListedData::SpanMetrics { naming, .. } if naming.is_job(label))
     }

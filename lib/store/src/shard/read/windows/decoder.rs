@@ -53,9 +53,11 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
         });
         let mut head = Vec::new();
         for (entry, batch) in plan.view.head.by_entry(plan.tenant) {
-            let later =
-                batch.layouts.iter().filter(|of| of.last_end.0 > plan.range.decoded.from_ms);
-            head.extend(later.map(|of_layout| (entry, of_layout.cursor())));
+            for layout_batch in &batch.layouts {
+                if layout_batch.last_end.0 > plan.range.decoded.from_ms {
+                    head.push((entry, layout_batch.cursor()));
+                }
+            }
         }
         Decoder {
             plan,
@@ -70,7 +72,7 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
     }
 
     pub(super) fn begin(&mut self, group: &PageGroup<'_>) {
-        self.visitor.begin(group.index, &Vec::from_iter(group.tombstones.ranges()));
+        self.visitor.begin(group.index, &group.tombstones.ranges().collect::<Vec<_>>());
     }
 
     pub(super) fn add_entries(
@@ -87,7 +89,7 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
         Ok(())
     }
 
-    /// Passes the group's windows in the head and its opening sums.
+    /// Ends a group: passes its windows in the head and its opening sums to the visitor.
     pub(super) fn end(&mut self, group: &PageGroup<'_>) {
         self.add_head(group);
         if self.plan.request.counters {
@@ -123,7 +125,7 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
             group.tombstones.hide(version, &mut self.block);
             sink.add_block(&self.block, ranges, request.counters)
         } else {
-            let EncodedBlock { visible, hidden } = EncodedBlock::of(&entry.value)?;
+            let EncodedBlock { visible, hidden } = EncodedBlock::from_entry(&entry.value)?;
             let values_after_ms = range.values_after_ms;
             let wanted = Wanted { ranges, values_after_ms, sums: request.sums };
             if request.counters {

@@ -59,8 +59,8 @@ impl View {
                 if done > 0 || piece > 0 {
                     yield_now().await;
                 }
-                let of_piece = (pieces.len() > 1).then(|| slices.clone());
-                let entries = self.load_page(&page, of_piece).await?;
+                let piece_slices = (pieces.len() > 1).then(|| slices.clone());
+                let entries = self.load_page(&page, piece_slices).await?;
                 self.charge(0)?;
                 let mut entries = entries.as_slice();
                 for (at, group) in page.iter().enumerate() {
@@ -80,21 +80,21 @@ impl View {
         Ok(())
     }
 
-    /// Loads the entries of some groups, sorted by group. With `piece`, it reads only these of
-    /// their slices.
+    /// Loads the entries of a page's groups, sorted by group. If `piece` is given, it reads only
+    /// the slices at those positions.
     async fn load_page(
         &self,
         page: &[PageGroup<'_>],
         piece: Option<Range<usize>>,
     ) -> tributary_disk::Result<Vec<FoundEntry>> {
         let mut entries = Vec::new();
-        let mut left = Vec::from_iter(0..page.len());
+        let mut left: Vec<_> = (0..page.len()).collect();
         // Mostly all groups have the same sources.
         while let Some(first) = left.first() {
             let sources = page[*first].sources;
-            let has_them = |at: &mut usize| std::ptr::eq(page[*at].sources, sources);
-            let positions = Vec::from_iter(left.extract_if(.., has_them));
-            let ids = Vec::from_iter(positions.iter().map(|at| page[*at].id.0));
+            let positions: Vec<_> =
+                left.extract_if(.., |at| std::ptr::eq(page[*at].sources, sources)).collect();
+            let ids: Vec<_> = positions.iter().map(|at| page[*at].id.0).collect();
             let slices = piece.clone().unwrap_or(0..sources.slices.len());
             for entry in self.find_entries(&sources.slices[slices.clone()], &ids).await? {
                 let series = positions[entry.series];

@@ -11,7 +11,7 @@ use crate::run::SeriesKind;
 use crate::shard::model::tombstones::SeriesTombstones;
 use crate::shard::model::view::View;
 
-/// The most groups of a page, however few slices they need.
+/// The maximum number of groups in a page, however few slices they need.
 const PAGE_GROUPS: usize = 1024;
 
 pub(super) struct ReadPlan<'a> {
@@ -24,9 +24,9 @@ pub(super) struct ReadPlan<'a> {
     sources: [[OnceLock<Sources<'a>>; 2]; 4],
 }
 
-/// A group of a page.
+/// A group in a page of a read, with its deletes and the slices that it needs.
 pub(super) struct PageGroup<'a> {
-    /// Its index among all groups of the read.
+    /// The group's index among all groups of the read.
     pub(super) index: usize,
     pub(super) id: GroupId,
     pub(super) tombstones: SeriesTombstones<'a>,
@@ -44,14 +44,17 @@ impl<'a> ReadPlan<'a> {
         let mut page = Vec::new();
         let mut windows = 0;
         for (index, &id) in groups.iter().enumerate().skip(first).take(PAGE_GROUPS) {
-            let tombstones = self.view.deletes.of(self.tenant, SeriesRef::Group(id));
+            let tombstones = self.view.deletes.for_series(self.tenant, SeriesRef::Group(id));
             let has_deletes = tombstones.ranges().next().is_some();
             let kind = SeriesKind::for_group(id);
             let sources = &self.sources[kind as usize - 1][usize::from(has_deletes)];
             let sources = sources.get_or_init(|| {
-                let deleted = has_deletes.then(|| self.view.deletes.ranges_of_groups(self.tenant));
-                let mut sources =
-                    Sources::new(self.request, self.range, deleted.unwrap_or_default());
+                let deleted = if has_deletes {
+                    self.view.deletes.deleted_group_ranges(self.tenant)
+                } else {
+                    Vec::new()
+                };
+                let mut sources = Sources::new(self.request, self.range, deleted);
                 sources.add_runs(self.view, self.tenant, kind);
                 sources
             });

@@ -17,9 +17,9 @@ pub struct WindowRequest<'a> {
     pub values_after_ms: i64,
     /// Whether the opening sums and the deleted windows are needed too.
     pub counters: bool,
-    /// Times in ascending order. With them, several windows may be passed as one sum, unless a cut
-    /// lies between them or their group has deletes. A window that ends at a cut is before it.
-    /// `None`: each window is passed by itself.
+    /// The times that no sum may span, in ascending order. With them, several windows may be passed
+    /// as one sum, unless a cut lies between them or their group has deletes. A window that ends at
+    /// a cut is before it. With `None`, each window is passed by itself.
     pub cuts_ms: Option<&'a [i64]>,
 }
 
@@ -28,11 +28,11 @@ pub struct WindowRequest<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadRange {
     pub(super) cutoffs: RetentionCutoffs,
-    /// The windows that are decoded.
+    /// The range of the windows that are decoded.
     pub(super) decoded: TimeRange,
-    /// Those of them that end at this time or before are added to the opening sum.
+    /// Decoded windows that end at this time or before are added to the opening sum.
     pub(super) from_ms: i64,
-    /// Those that end at this time or before need neither their sum nor their buckets.
+    /// Decoded windows that end at this time or before need neither their sum nor their buckets.
     pub(super) values_after_ms: i64,
 }
 

@@ -12,18 +12,20 @@ use crate::run::Stream;
 #[derive(Debug, Default)]
 pub(super) struct Resolutions {
     has_stream: [bool; Stream::ALL.len()],
-    /// What is read from each stream, in ascending order.
+    /// The time ranges that are read from each stream, in ascending order.
     ranges: [Vec<TimeRange>; Stream::ALL.len()],
 }
 
 impl Resolutions {
     pub(super) fn new(streams: impl Iterator<Item = Stream>) -> Self {
         let mut resolutions = Resolutions::default();
-        streams.for_each(|stream| resolutions.has_stream[stream as usize] = true);
+        for stream in streams {
+            resolutions.has_stream[stream as usize] = true;
+        }
         resolutions
     }
 
-    pub(super) fn of(&self, stream: Stream) -> &[TimeRange] {
+    pub(super) fn for_stream(&self, stream: Stream) -> &[TimeRange] {
         &self.ranges[stream as usize]
     }
 
@@ -40,7 +42,7 @@ impl Resolutions {
     fn divide(&mut self, range: TimeRange, streams: &[Stream]) {
         for (finer, &stream) in streams.iter().enumerate().rev() {
             if self.has_stream[stream as usize]
-                && let Some(whole) = stream.interval().and_then(|of| of.whole_in(range))
+                && let Some(whole) = stream.interval().and_then(|interval| interval.whole_in(range))
             {
                 self.divide(TimeRange { to_ms: whole.from_ms, ..range }, &streams[..finer]);
                 self.append(stream, whole);
@@ -75,15 +77,15 @@ mod tests {
             resolutions.add(TimeRange { from_ms: pair[0] * MINUTE_MS, to_ms: pair[1] * MINUTE_MS });
         }
         let minutes = |range: &TimeRange| (range.from_ms / MINUTE_MS, range.to_ms / MINUTE_MS);
-        streams.map(|stream| resolutions.of(stream).iter().map(minutes).collect())
+        streams.map(|stream| resolutions.for_stream(stream).iter().map(minutes).collect())
     }
 
-    const OF_HOURS: [Stream; 3] = [Stream::Hours, Stream::FiveMinutes, Stream::Values];
+    const UP_TO_HOURS: [Stream; 3] = [Stream::Hours, Stream::FiveMinutes, Stream::Values];
 
     #[test]
     fn fine_sums_are_read_only_around_cuts() {
         assert_eq!(
-            divided(OF_HOURS, &[-13, 120, 239, 240, 240, 307]),
+            divided(UP_TO_HOURS, &[-13, 120, 239, 240, 240, 307]),
             [
                 vec![(0, 180), (240, 300)],
                 vec![(-10, 0), (180, 235), (300, 305)],
@@ -94,7 +96,7 @@ mod tests {
 
     #[test]
     fn short_steps_read_one_range_of_windows() {
-        assert_eq!(divided(OF_HOURS, &[0, 2, 4, 6, 8, 10]), [vec![], vec![], vec![(0, 10)]]);
+        assert_eq!(divided(UP_TO_HOURS, &[0, 2, 4, 6, 8, 10]), [vec![], vec![], vec![(0, 10)]]);
     }
 
     #[test]

@@ -11,8 +11,8 @@ use crate::delete::TimeRange;
 use crate::family::blocks::{Block, TakeWindows, Window, WindowCounts};
 use crate::family::{RetentionCutoffs, Tier};
 
-/// Takes the windows of one entry or batch. It adds those before the range to the opening sum, and
-/// passes the others to the visitor.
+/// The receiver of the decoded windows of one entry or batch. It adds those before the range to the
+/// opening sum, and passes the others to the visitor.
 pub(super) struct Sink<'s, V> {
     layout: &'s Arc<Layout>,
     opening: &'s mut CounterSum,
@@ -61,7 +61,7 @@ impl<'s, V: WindowVisitor> Sink<'s, V> {
         if self.needs_buckets {
             self.opening.add_delta(delta, usize::from);
         } else {
-            self.opening.add_totals([delta.count.into(), delta.spans.into(), delta.sum]);
+            self.opening.add_totals(delta.count.into(), delta.spans.into(), delta.sum);
         }
     }
 

@@ -11,16 +11,18 @@ use crate::family::{DAY_MS, HOUR, Tier, TimePartition};
 use crate::run::{Content, Run, SeriesKind, Slice, Stream, overlapping};
 use crate::shard::model::view::View;
 
-/// The most windows that a page has if its groups have spans in every window. A window takes 2 to
-/// 40 bytes, so that is at most about 20 MiB.
+/// The maximum number of windows in a page, if its groups have spans in every window. A window
+/// takes 2 to 40 bytes, so that is at most about 20 MiB.
 pub(super) const PAGE_WINDOWS: u64 = 1 << 19;
 
-/// The size of a chunk, counted in windows. An entry comes with all others of its chunk.
+/// The size of a chunk, as the equivalent number of windows. Loading an entry loads all others of
+/// its chunk too.
 const CHUNK_WINDOWS: u64 = 200;
 
-/// The size of a sum, counted in windows.
+/// The size of a sum, as the equivalent number of windows.
 const SUM_WINDOWS: u64 = 4;
 
+/// The slices that a read needs for one kind of group, and the time ranges that it needs from each.
 pub(super) struct Sources<'a> {
     cuts_ms: Option<&'a [i64]>,
     range: ReadRange,
@@ -32,7 +34,7 @@ pub(super) struct Sources<'a> {
     pub(super) parts: Vec<SlicePart>,
     /// The ranges to which the parts refer.
     ranges: Vec<TimeRange>,
-    /// The most windows that a group has in all slices.
+    /// The maximum number of windows that one group can have in all slices together.
     pub(super) windows: u64,
 }
 
@@ -62,7 +64,7 @@ impl<'a> Sources<'a> {
 
     /// Adds the slices of all runs of one kind.
     pub(super) fn add_runs(&mut self, view: &'a View, tenant: &Tenant, wanted: SeriesKind) {
-        for runs in view.catalogue.runs_of_groups(tenant) {
+        for runs in view.catalogue.group_runs(tenant) {
             let (kind, id, tier) = match runs[0].content {
                 Content::Deltas { kind, layout, tier } => (kind, layout, tier),
                 Content::OperationSums { layout, .. } => {
@@ -76,11 +78,12 @@ impl<'a> Sources<'a> {
             // The decoder reports a layout that is unknown.
             let layout = view.layouts.get(&(tenant.clone(), id));
             let tier = tier.unwrap_or(Tier::Hours);
-            let width_ms = layout.map_or(Layout::MIN_WINDOW_MS.into(), |of| tier.width_ms(of));
+            let width_ms =
+                layout.map_or(Layout::MIN_WINDOW_MS.into(), |layout| tier.width_ms(layout));
             let runs = overlapping(runs, self.range.decoded);
-            for of_day in runs.chunk_by(|one, next| one.day() == next.day()) {
-                let sums = self.day_sums(view, tenant, &of_day[0], width_ms);
-                for run in sums.map_or(of_day, std::slice::from_ref) {
+            for day_runs in runs.chunk_by(|run, next| run.day() == next.day()) {
+                let sums = self.day_sums(view, tenant, &day_runs[0], width_ms);
+                for run in sums.map_or(day_runs, std::slice::from_ref) {
                     self.add_run(run, id, tier, width_ms);
                 }
             }
@@ -92,7 +95,8 @@ impl<'a> Sources<'a> {
         &self.ranges[part.ranges.clone()]
     }
 
-    /// Divides the slices into pages. There is one, unless a single group is too large for it.
+    /// Divides the slices into pieces that each fit into a page. There is only one piece, unless a
+    /// single group is too large for a page.
     pub(super) fn pieces(&self) -> Vec<Range<usize>> {
         let mut pieces = Vec::new();
         let mut first = 0;
@@ -113,7 +117,8 @@ impl<'a> Sources<'a> {
         self.deleted.iter().any(|range| !range.intersection(run.period()).is_empty())
     }
 
-    /// The sums that can take the place of all runs on the day of this one.
+    /// Returns the run of daily sums that can be read in place of all runs on the day of `run`, if
+    /// there is one.
     fn day_sums(
         &self,
         view: &'a View,
@@ -122,13 +127,13 @@ impl<'a> Sources<'a> {
         width_ms: i64,
     ) -> Option<&'a Run> {
         let sums = view.catalogue.day_sums(tenant, run).filter(|sums| !self.has_deletes(sums))?;
-        let of_day = view.catalogue.runs_in(tenant, run.content, sums.period());
+        let day_runs = view.catalogue.runs_in(tenant, run.content, sums.period());
         let extent = sums.extent();
         let is_whole = extent.intersection(self.range.decoded) == extent && {
             let resolutions = self.resolutions(sums, extent, Tier::Raw, width_ms);
-            extent.overlapping(resolutions.of(Stream::Values)).is_empty()
+            extent.overlapping(resolutions.for_stream(Stream::Values)).is_empty()
         };
-        (is_whole && sums.is_sum_of(of_day, self.range.cutoffs)).then_some(sums)
+        (is_whole && sums.is_sum_of(day_runs, self.range.cutoffs)).then_some(sums)
     }
 
     fn add_run(&mut self, run: &'a Run, layout: LayoutId, tier: Tier, width_ms: i64) {
@@ -142,10 +147,11 @@ impl<'a> Sources<'a> {
         }
         let resolutions = self.resolutions(run, extent, tier, width_ms);
         for stream in run.streams() {
-            let ranges = extent.overlapping(resolutions.of(stream));
+            let ranges = extent.overlapping(resolutions.for_stream(stream));
             let Some((first, last)) = ranges.first().zip(ranges.last()) else { continue };
-            let all = TimeRange { from_ms: first.from_ms, to_ms: last.to_ms }.intersection(extent);
-            for slice in Slice::within(run, stream, all) {
+            let covered =
+                TimeRange { from_ms: first.from_ms, to_ms: last.to_ms }.intersection(extent);
+            for slice in Slice::within(run, stream, covered) {
                 let inside = slice.range().overlapping(ranges);
                 if inside.is_empty() {
                     continue;

@@ -11,9 +11,9 @@ use crate::family::blocks::WindowCounts;
 /// Receives the windows of one group after the other: see
 /// [`View::read_windows`](crate::View::read_windows).
 ///
-/// A group's windows come in any order, but mostly in ascending runs, and the same end may come
-/// several times. Each layout is the `Arc` that [`View::layouts`](crate::View::layouts) returns, so
-/// layouts can be told apart by their address.
+/// A group's windows come in any order, but mostly in ascending sequences, and the same end may
+/// come several times. Each layout is the `Arc` that [`View::layouts`](crate::View::layouts)
+/// returns, so layouts can be told apart by their address.
 pub trait WindowVisitor {
     /// Begins the group with this index. `deleted` has the ranges of its deletes, in their order.
     fn begin(&mut self, group: usize, deleted: &[TimeRange]);

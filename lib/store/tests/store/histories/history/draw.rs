@@ -7,7 +7,7 @@ use tributary_disk::ErrorKind;
 use tributary_disk::memory::Operation;
 
 use super::values::Values;
-use super::{Crash, Drawn, History, Ill, Pace, Said, Step, Trouble, Word};
+use super::{Crash, Drawn, FaultKind, History, MessageKind, Pace, PlannedMessage, Step, Trouble};
 use crate::histories::names::{Names, SHARDS};
 
 const EDGES: usize = 4;
@@ -71,10 +71,14 @@ impl Draw<'_> {
     fn dense(&mut self) -> Vec<Drawn> {
         let Draw { rng, values, .. } = self;
         let shard = rng.gen_range(0..SHARDS);
-        let promise_ms = values.promise(rng);
-        let batch = |says| Said { edge: 0, shard, word: Word::DeltaBatch { says, promise_ms } };
-        let said = values.dense_series(rng).into_iter().map(batch).collect();
-        let say = Step::Say { said, pace: Pace::OneByOne, is_watched: false };
+        let promise_ms = values.watermark(rng);
+        let batch = |data| PlannedMessage {
+            edge: 0,
+            shard,
+            kind: MessageKind::DeltaBatch { data, promise_ms },
+        };
+        let planned = values.dense_series(rng).into_iter().map(batch).collect();
+        let say = Step::Say { planned, pace: Pace::OneByOne, is_watched: false };
         let steps = [say, Step::Checkpoint, Step::Crash(self.crash())];
         steps.map(|step| Drawn { step, dice: self.rng.r#gen() }).into()
     }
@@ -86,15 +90,15 @@ impl Draw<'_> {
 
     fn at_once(&mut self) -> Step {
         let many = if self.rng.gen_ratio(1, 8) { 30 } else { 6 };
-        let said = self.said(1..many, 0..SHARDS);
-        Step::Say { said, pace: Pace::AtOnce, is_watched: self.rng.gen_ratio(1, 3) }
+        let planned = self.planned(1..many, 0..SHARDS);
+        Step::Say { planned, pace: Pace::AtOnce, is_watched: self.rng.gen_ratio(1, 3) }
     }
 
     /// Draws enough messages to one shard to make it compact rows.
     fn one_by_one(&mut self) -> Step {
         let shard = self.rng.gen_range(0..SHARDS);
-        let said = self.said(4..40, shard..shard + 1);
-        Step::Say { said, pace: Pace::OneByOne, is_watched: self.rng.gen_ratio(1, 3) }
+        let planned = self.planned(4..40, shard..shard + 1);
+        Step::Say { planned, pace: Pace::OneByOne, is_watched: self.rng.gen_ratio(1, 3) }
     }
 
     fn hold(&mut self) -> Step {
@@ -107,15 +111,15 @@ impl Draw<'_> {
     }
 
     fn crash_during(&mut self) -> Step {
-        let said = self.said(1..12, 0..SHARDS);
-        Step::CrashDuring { said, after_yields: self.rng.gen_range(0..40), crash: self.crash() }
+        let planned = self.planned(1..12, 0..SHARDS);
+        Step::CrashDuring { planned, after_yields: self.rng.gen_range(0..40), crash: self.crash() }
     }
 
     fn trouble(&mut self) -> Step {
         self.is_troubled = true;
         let shard = self.rng.gen_ratio(3, 4).then(|| self.rng.gen_range(0..SHARDS));
         if self.rng.gen_ratio(1, 4) {
-            return Step::Trouble(Trouble { shard: None, what: Ill::NoSpace });
+            return Step::Trouble(Trouble { shard: None, what: FaultKind::NoSpace });
         }
         if self.rng.gen_ratio(1, 3) {
             return Step::Trouble(Trouble { shard: None, what: self.log_fails() });
@@ -132,21 +136,25 @@ impl Draw<'_> {
         Step::Trouble(Trouble { shard, what: self.fails(on, kind) })
     }
 
-    fn log_fails(&mut self) -> Ill {
+    fn log_fails(&mut self) -> FaultKind {
         let on = [Operation::Append, Operation::Sync, Operation::Sync, Operation::Open];
         let on = *on.choose(&mut self.rng).expect("some");
         let kind = if self.rng.gen_ratio(1, 3) { ErrorKind::Full } else { ErrorKind::Io };
         self.fails(on, kind)
     }
 
-    fn fails(&mut self, on: Operation, kind: ErrorKind) -> Ill {
+    fn fails(&mut self, on: Operation, kind: ErrorKind) -> FaultKind {
         let times = if self.rng.r#gen() { self.rng.gen_range(1..4) } else { u64::MAX };
-        Ill::Fails { on, kind, after: self.rng.gen_range(0..4), times }
+        FaultKind::Fails { on, kind, after: self.rng.gen_range(0..4), times }
     }
 
     fn export(&mut self) -> Step {
-        let said = self.said(0..16, 0..SHARDS);
-        Step::Export { said, after_yields: self.rng.gen_range(0..30), crash: self.interruption() }
+        let planned = self.planned(0..16, 0..SHARDS);
+        Step::Export {
+            planned,
+            after_yields: self.rng.gen_range(0..30),
+            crash: self.interruption(),
+        }
     }
 
     fn exchange(&mut self) -> Step {
@@ -164,40 +172,46 @@ impl Draw<'_> {
         Step::Heal
     }
 
-    fn said(&mut self, many: std::ops::Range<usize>, shards: std::ops::Range<usize>) -> Vec<Said> {
+    fn planned(
+        &mut self,
+        many: std::ops::Range<usize>,
+        shards: std::ops::Range<usize>,
+    ) -> Vec<PlannedMessage> {
         let many = self.rng.gen_range(many);
         (0..many)
             .map(|_| {
                 self.values.move_on(&mut self.rng);
                 let edge = self.rng.gen_range(0..EDGES);
                 let shard = self.only_shard.unwrap_or_else(|| self.rng.gen_range(shards.clone()));
-                Said { edge, shard, word: self.word() }
+                PlannedMessage { edge, shard, kind: self.kind() }
             })
             .collect()
     }
 
-    fn word(&mut self) -> Word {
+    fn kind(&mut self) -> MessageKind {
         let Draw { rng, values, .. } = self;
-        let promise_ms = values.promise(rng);
+        let promise_ms = values.watermark(rng);
         let near = rng.gen_range(1..4);
         match rng.gen_range(0..100) {
-            0..10 => Word::Promise { promise_ms },
-            10..12 => Word::OldPromise { back: near, promise_ms },
-            12 => Word::EarlyPromise { ahead: near, promise_ms },
-            13..18 => Word::Repeat { back: rng.gen_range(0..20) },
-            18..21 => Word::Fork { back: near - 1, says: values.some_plain(rng) },
-            21..24 => Word::Gap { ahead: near, says: values.plain(rng) },
-            24 => Word::WrongDigest { says: values.plain(rng) },
-            25..27 => Word::Stray { says: values.plain(rng), strays: values.some_plain(rng) },
-            27 => Word::WrongShard { says: values.plain(rng) },
-            28 => Word::Garbage { bytes: (0..near * 3).map(|_| rng.r#gen()).collect() },
-            29..=30 => Word::Close,
+            0..10 => MessageKind::Watermark { promise_ms },
+            10..12 => MessageKind::OldWatermark { back: near, promise_ms },
+            12 => MessageKind::EarlyWatermark { ahead: near, promise_ms },
+            13..18 => MessageKind::Repeat { back: rng.gen_range(0..20) },
+            18..21 => MessageKind::Fork { back: near - 1, data: values.some_plain(rng) },
+            21..24 => MessageKind::Gap { ahead: near, data: values.plain(rng) },
+            24 => MessageKind::WrongDigest { data: values.plain(rng) },
+            25..27 => {
+                MessageKind::Stray { data: values.plain(rng), strays: values.some_plain(rng) }
+            }
+            27 => MessageKind::WrongShard { data: values.plain(rng) },
+            28 => MessageKind::Garbage { bytes: (0..near * 3).map(|_| rng.r#gen()).collect() },
+            29..=30 => MessageKind::Close,
             32..34 | 48..50 => values.cut(rng),
             34..37 => values.delete(rng),
             44..46 | 50..56 => values.forget(rng),
-            46..48 => Word::ForgetSources { until_ms: promise_ms },
-            37..44 => Word::Exemplars { says: values.exemplars(rng) },
-            _ => Word::DeltaBatch { says: values.plain(rng), promise_ms },
+            46..48 => MessageKind::ExpireProducers { until_ms: promise_ms },
+            37..44 => MessageKind::Exemplars { data: values.exemplars(rng) },
+            _ => MessageKind::DeltaBatch { data: values.plain(rng), promise_ms },
         }
     }
 }

@@ -13,7 +13,7 @@ use tributary_store::{
     DeleteCommand, DeleteId, ExpireSeries, RetentionCutoffs, SetRetention, ShardCommand, TimeRange,
 };
 
-use super::{Said, Word};
+use super::{MessageKind, PlannedMessage};
 use crate::histories::calendar::MINUTE_MS;
 use crate::histories::names::{Names, SHARDS, producer};
 use crate::histories::oracle::plain::{Deletion, Plain};
@@ -28,18 +28,18 @@ const CAREFUL: usize = 2;
 pub(crate) struct Proposal {
     pub(crate) shard: usize,
     pub(crate) entry: ShardCommand,
-    pub(crate) says: Arc<Plain>,
+    pub(crate) data: Arc<Plain>,
     pub(crate) deletes: Arc<Deletion>,
     /// The arrival time, by the clock of the core that proposes the command.
     pub(crate) came_ms: i64,
     /// Whether the command is valid, so that a shard applies it when it is next in sequence.
-    pub(crate) is_sound: bool,
+    pub(crate) is_valid: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Edges {
     /// The state of each edge, by shard number and edge number.
-    all: BTreeMap<(usize, usize), Edge>,
+    by_shard_and_edge: BTreeMap<(usize, usize), Edge>,
 }
 
 #[derive(Default)]
@@ -48,61 +48,74 @@ struct Edge {
     is_closed: bool,
     /// Every batch of this boot.
     made: Vec<Proposal>,
-    /// The numbers of batches that were acknowledged, and that were sent in this step.
+    /// The number of batches that were acknowledged.
     answered: usize,
+    /// The number of batches that were sent in this step.
     sent: usize,
 }
 
 impl Edges {
     pub(crate) fn resolve(
         &mut self,
-        said: &Said,
+        planned: &PlannedMessage,
         names: &Names,
         is_careful: bool,
     ) -> Vec<Proposal> {
-        let edge = self.all.entry((said.shard, said.edge)).or_default();
-        if edge.is_closed && matches!(said.word, Word::DeltaBatch { .. } | Word::Promise { .. }) {
+        let edge = self.by_shard_and_edge.entry((planned.shard, planned.edge)).or_default();
+        if edge.is_closed
+            && matches!(
+                planned.kind,
+                MessageKind::DeltaBatch { .. } | MessageKind::Watermark { .. }
+            )
+        {
             *edge = Edge { boot: edge.boot + 1, ..Edge::default() };
         }
         let mut proposals = Vec::new();
-        if matches!(said.word, Word::DeltaBatch { .. } | Word::Promise { .. } | Word::Close) {
+        if matches!(
+            planned.kind,
+            MessageKind::DeltaBatch { .. } | MessageKind::Watermark { .. } | MessageKind::Close
+        ) {
             proposals = edge.waiting(if is_careful { CAREFUL } else { usize::MAX });
             if is_careful && !proposals.is_empty() {
                 return proposals;
             }
         }
-        proposals.extend(edge.speak(said, names));
+        proposals.extend(edge.speak(planned, names));
         proposals
     }
 
     /// Returns the unacknowledged batches of all edges.
     pub(crate) fn rest(&mut self, is_careful: bool) -> Vec<Proposal> {
         let most = if is_careful { CAREFUL } else { usize::MAX };
-        self.all.values_mut().flat_map(|edge| edge.waiting(most)).collect()
+        self.by_shard_and_edge.values_mut().flat_map(|edge| edge.waiting(most)).collect()
     }
 
-    pub(crate) fn heard(&mut self, proposal: &Proposal, answer: &Result<Ack, ProposeError>) {
+    pub(crate) fn heard(&mut self, proposal: &Proposal, response: &Result<Ack, ProposeError>) {
         let Some(said_by) = proposal.entry.producer() else { return };
         let number = usize::from(said_by.edge.0[0]);
-        let Some(edge) = self.all.get_mut(&(proposal.shard, number)) else { return };
+        let Some(edge) = self.by_shard_and_edge.get_mut(&(proposal.shard, number)) else { return };
         // Responses to an earlier boot of the edge are ignored.
         if producer(number, edge.boot) == said_by
-            && let Ok(answer) = answer
+            && let Ok(response) = response
         {
-            edge.heard(proposal, *answer);
+            edge.heard(proposal, *response);
         }
     }
 
     /// Starts new producers on all edges, after a shard has lost its record of the old ones.
     pub(crate) fn begin_anew(&mut self, shard: usize) {
-        for (_, edge) in self.all.iter_mut().filter(|((of, _), _)| *of == shard) {
+        for (_, edge) in
+            self.by_shard_and_edge.iter_mut().filter(|((edge_shard, _), _)| *edge_shard == shard)
+        {
             *edge = Edge { boot: edge.boot + 1, ..Edge::default() };
         }
     }
 
     /// Ends a step, after all its responses have arrived.
     pub(crate) fn settle(&mut self) {
-        self.all.values_mut().for_each(|edge| edge.sent = 0);
+        for edge in self.by_shard_and_edge.values_mut() {
+            edge.sent = 0;
+        }
     }
 }
 
@@ -114,11 +127,11 @@ impl Edge {
         waiting
     }
 
-    fn heard(&mut self, proposal: &Proposal, answer: Ack) {
-        let is_done = matches!(answer, Ack::Applied | Ack::Duplicate);
+    fn heard(&mut self, proposal: &Proposal, response: Ack) {
+        let is_done = matches!(response, Ack::Applied | Ack::Duplicate);
         let ShardCommand::FromEdge(entry) = &proposal.entry else { return };
         match entry {
-            _ if answer == Ack::ProducerClosed => self.is_closed = true,
+            _ if response == Ack::ProducerClosed => self.is_closed = true,
             ProducerMessage::Close { .. } => self.is_closed |= is_done,
             ProducerMessage::Batch(batch) if is_done => {
                 // A shard that has lost data accepts a batch whose number is too high.
@@ -129,86 +142,90 @@ impl Edge {
         }
     }
 
-    fn speak(&mut self, said: &Said, names: &Names) -> Option<Proposal> {
-        let producer = producer(said.edge, self.boot);
+    fn speak(&mut self, planned: &PlannedMessage, names: &Names) -> Option<Proposal> {
+        let producer = producer(planned.edge, self.boot);
         let made = self.made.len() as u64;
         let counted = |back: &u64| (self.answered as u64).checked_sub(*back).filter(|seq| *seq > 0);
-        let batch = |seq, says: &Plain| Proposal::batch(producer, said.shard, seq, says, names);
-        let entry = match &said.word {
-            Word::DeltaBatch { says, promise_ms } => {
-                let mut proposal = batch(made + 1, says);
+        let batch = |seq, data: &Plain| Proposal::batch(producer, planned.shard, seq, data, names);
+        let entry = match &planned.kind {
+            MessageKind::DeltaBatch { data, promise_ms } => {
+                let mut proposal = batch(made + 1, data);
                 proposal.change(|batch| batch.watermark_ms = *promise_ms);
                 self.made.push(proposal.clone());
                 self.sent = self.made.len();
                 return Some(proposal);
             }
-            Word::Repeat { back } => return Some(self.made[counted(back)? as usize - 1].clone()),
-            Word::Fork { back, says } => return Some(batch(counted(back)?, says)),
-            Word::Gap { ahead, says } => return Some(batch(made + 1 + ahead, says)),
-            Word::WrongDigest { says } => {
-                return Some(batch(made + 1, says).spoiled(|batch| batch.digest.0 ^= 1));
+            MessageKind::Repeat { back } => {
+                return Some(self.made[counted(back)? as usize - 1].clone());
             }
-            Word::Stray { says, strays } => {
+            MessageKind::Fork { back, data } => return Some(batch(counted(back)?, data)),
+            MessageKind::Gap { ahead, data } => return Some(batch(made + 1 + ahead, data)),
+            MessageKind::WrongDigest { data } => {
+                return Some(batch(made + 1, data).spoiled(|batch| batch.digest.0 ^= 1));
+            }
+            MessageKind::Stray { data, strays } => {
                 let mut content = DeltaSet::default();
-                wire::add(&mut content, names, said.shard, says);
-                wire::add(&mut content, names, (said.shard + 1) % SHARDS, strays);
+                wire::add(&mut content, names, planned.shard, data);
+                wire::add(&mut content, names, (planned.shard + 1) % SHARDS, strays);
                 let sent = |batch: &mut DeltaBatch| {
                     batch.digest = Digest(content.digest());
                     batch.payload = Bytes::from(content.encode());
                 };
-                return Some(batch(made + 1, says).spoiled(sent));
+                return Some(batch(made + 1, data).spoiled(sent));
             }
-            Word::WrongShard { says } => {
-                let other = ShardId(((said.shard + 1) % SHARDS) as u16);
-                return Some(batch(made + 1, says).spoiled(|batch| batch.shard = other));
+            MessageKind::WrongShard { data } => {
+                let other = ShardId(((planned.shard + 1) % SHARDS) as u16);
+                return Some(batch(made + 1, data).spoiled(|batch| batch.shard = other));
             }
-            Word::Garbage { bytes } => {
+            MessageKind::Garbage { bytes } => {
                 let payload = Bytes::copy_from_slice(bytes);
                 let proposal = batch(made + 1, &Plain::default());
                 return Some(proposal.spoiled(|batch| batch.payload = payload));
             }
-            Word::Promise { promise_ms } => sealed(producer, made, *promise_ms),
-            Word::OldPromise { back, promise_ms } => {
-                sealed(producer, made.saturating_sub(*back), *promise_ms)
+            MessageKind::Watermark { promise_ms } => watermark(producer, made, *promise_ms),
+            MessageKind::OldWatermark { back, promise_ms } => {
+                watermark(producer, made.saturating_sub(*back), *promise_ms)
             }
-            Word::EarlyPromise { ahead, promise_ms } => sealed(producer, made + ahead, *promise_ms),
-            Word::Exemplars { says } => {
-                let payload = wire::exemplars(names, said.shard, says).into();
-                let proposal = Proposal::of(
-                    said.shard,
+            MessageKind::EarlyWatermark { ahead, promise_ms } => {
+                watermark(producer, made + ahead, *promise_ms)
+            }
+            MessageKind::Exemplars { data } => {
+                let payload = wire::exemplars(names, planned.shard, data).into();
+                let proposal = Proposal::new(
+                    planned.shard,
                     ProducerMessage::Exemplars { producer, payload }.into(),
                 );
-                return Some(Proposal { says: Arc::new(says.clone()), ..proposal });
+                return Some(Proposal { data: Arc::new(data.clone()), ..proposal });
             }
-            Word::Cut { tenant, cuts_ms } => {
+            MessageKind::Cut { tenant, cuts_ms } => {
                 let tenant = names.tenants[*tenant].as_str().to_owned();
                 let [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms] = *cuts_ms;
                 let kept =
                     RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms };
                 let entry = SetRetention { tenant, cutoffs: kept }.into();
-                return Some(Proposal::of(said.shard, entry));
+                return Some(Proposal::new(planned.shard, entry));
             }
-            Word::DeleteCommand { number, deletes } => {
-                return Some(Proposal::delete(said.shard, *number, deletes, names));
+            MessageKind::DeleteCommand { number, deletes } => {
+                return Some(Proposal::delete(planned.shard, *number, deletes, names));
             }
-            Word::ExpireSeries { forgets } => {
-                return Some(Proposal::forget(said.shard, forgets, names));
+            MessageKind::ExpireSeries { forgets } => {
+                return Some(Proposal::forget(planned.shard, forgets, names));
             }
-            Word::ForgetSources { until_ms } => {
+            MessageKind::ExpireProducers { until_ms } => {
                 let forget = ShardCommand::ExpireProducers { until_ms: *until_ms };
-                return Some(Proposal::of(said.shard, forget));
+                return Some(Proposal::new(planned.shard, forget));
             }
-            Word::Close => ProducerMessage::Close { producer, after: Seq(0) },
+            MessageKind::Close => ProducerMessage::Close { producer, after: Seq(0) },
         };
-        Some(Proposal::of(said.shard, entry.into()))
+        Some(Proposal::new(planned.shard, entry.into()))
     }
 }
 
 impl Proposal {
-    fn of(shard: usize, entry: ShardCommand) -> Self {
-        let says = Arc::default();
+    fn new(shard: usize, entry: ShardCommand) -> Self {
+        let data = Arc::default();
         let deletes = Arc::default();
-        Proposal { shard, entry, says, deletes, came_ms: i64::MAX, is_sound: true }
+        Proposal { shard, entry, data, deletes, came_ms: i64::MAX, is_valid: true }
     }
 
     fn delete(shard: usize, number: u128, deletes: &Deletion, names: &Names) -> Self {
@@ -218,11 +235,11 @@ impl Proposal {
             id: DeleteId(number),
             tenant: names.tenants[deletes.tenant].clone(),
             groups: deletes.groups.iter().map(|group| groups[*group].0).collect(),
-            series: deletes.series.iter().map(|series_of| series[*series_of].0).collect(),
+            series: deletes.series.iter().map(|index| series[*index].0).collect(),
             services: Vec::new(),
             range: TimeRange { from_ms: deletes.from, to_ms: deletes.to },
         };
-        Proposal { deletes: Arc::new(deletes.clone()), ..Proposal::of(shard, delete.into()) }
+        Proposal { deletes: Arc::new(deletes.clone()), ..Proposal::new(shard, delete.into()) }
     }
 
     fn forget(shard: usize, forgets: &Deletion, names: &Names) -> Self {
@@ -233,18 +250,18 @@ impl Proposal {
             until_ms: forgets.to,
             after: None,
         };
-        Proposal { deletes: Arc::new(forgets.clone()), ..Proposal::of(shard, forget.into()) }
+        Proposal { deletes: Arc::new(forgets.clone()), ..Proposal::new(shard, forget.into()) }
     }
 
     pub(crate) fn batch(
         producer: ProducerId,
         shard: usize,
         seq: u64,
-        says: &Plain,
+        data: &Plain,
         names: &Names,
     ) -> Self {
         let mut content = DeltaSet::default();
-        wire::add(&mut content, names, shard, says);
+        wire::add(&mut content, names, shard, data);
         let entry = ProducerMessage::Batch(DeltaBatch {
             producer,
             shard: ShardId(shard as u16),
@@ -255,12 +272,12 @@ impl Proposal {
         });
         // Sometimes the core's clock lags, so that all samples but the first are too far in the
         // future.
-        let first_ms = says.points.keys().map(|(.., time_ms)| *time_ms).min();
+        let first_ms = data.points.keys().map(|(.., time_ms)| *time_ms).min();
         let came_ms = match first_ms {
             Some(first_ms) if content.digest() % 8 == 0 => first_ms.saturating_sub(10 * MINUTE_MS),
             _ => i64::MAX,
         };
-        Proposal { says: Arc::new(says.clone()), came_ms, ..Proposal::of(shard, entry.into()) }
+        Proposal { data: Arc::new(data.clone()), came_ms, ..Proposal::new(shard, entry.into()) }
     }
 
     fn change(&mut self, change: impl FnOnce(&mut DeltaBatch)) {
@@ -272,11 +289,11 @@ impl Proposal {
     /// Corrupts the batch, so that the shard must reject all of it.
     fn spoiled(mut self, spoil: impl FnOnce(&mut DeltaBatch)) -> Self {
         self.change(spoil);
-        Proposal { is_sound: false, says: Arc::default(), ..self }
+        Proposal { is_valid: false, data: Arc::default(), ..self }
     }
 }
 
-fn sealed(producer: ProducerId, after: u64, watermark_ms: i64) -> ProducerMessage {
+fn watermark(producer: ProducerId, after: u64, watermark_ms: i64) -> ProducerMessage {
     ProducerMessage::Watermark { producer, after: Seq(after), watermark_ms }
 }
 

@@ -2,7 +2,7 @@
 //! earlier ones, so shrinking can remove any step.
 //!
 //! To add a kind of step, add a variant of [`Step`], a line in `draw::KINDS`, and its behaviour in
-//! `run`.
+//! `trial`.
 
 mod draw;
 pub(crate) mod edges;
@@ -14,7 +14,6 @@ use tributary_disk::ErrorKind;
 use tributary_disk::memory::Operation;
 
 use crate::histories::calendar::text;
-use crate::histories::moves::Interruption;
 use crate::histories::oracle::plain::{Deletion, Plain};
 
 #[derive(Clone, Debug)]
@@ -33,7 +32,7 @@ pub(crate) struct Drawn {
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Say {
-        said: Vec<Said>,
+        planned: Vec<PlannedMessage>,
         pace: Pace,
         is_watched: bool,
     },
@@ -48,7 +47,7 @@ pub(crate) enum Step {
     Crash(Crash),
     /// The store crashes while these messages are in flight.
     CrashDuring {
-        said: Vec<Said>,
+        planned: Vec<PlannedMessage>,
         after_yields: usize,
         crash: Crash,
     },
@@ -60,7 +59,7 @@ pub(crate) enum Step {
     Heal,
     /// All shards are exported while these messages are in flight.
     Export {
-        said: Vec<Said>,
+        planned: Vec<PlannedMessage>,
         after_yields: usize,
         crash: Option<Interruption>,
     },
@@ -83,30 +82,30 @@ pub(crate) enum Pace {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Said {
+pub(crate) struct PlannedMessage {
     pub(crate) edge: usize,
     pub(crate) shard: usize,
-    pub(crate) word: Word,
+    pub(crate) kind: MessageKind,
 }
 
 /// A message to a shard. Batch numbers are relative to the producer's earlier batches.
 #[derive(Clone, Debug)]
-pub(crate) enum Word {
+pub(crate) enum MessageKind {
     /// The producer's next batch, sent after its unacknowledged ones.
     DeltaBatch {
-        says: Plain,
+        data: Plain,
         promise_ms: i64,
     },
-    Promise {
+    Watermark {
         promise_ms: i64,
     },
     /// A stale watermark, which the producer's latest batches have overtaken.
-    OldPromise {
+    OldWatermark {
         back: u64,
         promise_ms: i64,
     },
     /// A watermark that refers to batches that were never sent.
-    EarlyPromise {
+    EarlyWatermark {
         ahead: u64,
         promise_ms: i64,
     },
@@ -116,28 +115,28 @@ pub(crate) enum Word {
     /// A batch with different content under the number of an applied batch.
     Fork {
         back: u64,
-        says: Plain,
+        data: Plain,
     },
     Gap {
         ahead: u64,
-        says: Plain,
+        data: Plain,
     },
     WrongDigest {
-        says: Plain,
+        data: Plain,
     },
     /// A batch that contains groups or series of the other shard.
     Stray {
-        says: Plain,
+        data: Plain,
         strays: Plain,
     },
     WrongShard {
-        says: Plain,
+        data: Plain,
     },
     Garbage {
         bytes: Vec<u8>,
     },
     Exemplars {
-        says: Plain,
+        data: Plain,
     },
     Close,
     /// Sets a tenant's retention cutoffs: for full resolution, minute rollups, hour rollups,
@@ -151,7 +150,7 @@ pub(crate) enum Word {
     ExpireSeries {
         forgets: Deletion,
     },
-    ForgetSources {
+    ExpireProducers {
         until_ms: i64,
     },
     /// Deletes data. This command has no producer. There are few ids, so that some of them repeat.
@@ -160,6 +159,9 @@ pub(crate) enum Word {
         deletes: Deletion,
     },
 }
+
+/// A crash, and the number of yields after which it happens.
+pub(crate) type Interruption = (usize, Crash);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Crash {
@@ -172,11 +174,11 @@ pub(crate) struct Crash {
 pub(crate) struct Trouble {
     /// The affected shard, or `None` for the whole disk.
     pub(crate) shard: Option<usize>,
-    pub(crate) what: Ill,
+    pub(crate) what: FaultKind,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Ill {
+pub(crate) enum FaultKind {
     Fails { on: Operation, kind: ErrorKind, after: u64, times: u64 },
     NoSpace,
 }
@@ -206,19 +208,19 @@ impl fmt::Display for History {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::Say { said, pace, is_watched } => {
+            Step::Say { planned, pace, is_watched } => {
                 let pace = if *pace == Pace::AtOnce { "at once" } else { "one by one" };
                 let watched = if *is_watched { ", while somebody reads" } else { "" };
                 write!(f, "{pace}{watched}:")?;
-                list(f, said)
+                list(f, planned)
             }
             Step::SayAgain => write!(f, "every edge says again what was not answered"),
             Step::Hold { shard } => write!(f, "a reader of shard {shard} begins"),
             Step::Release => write!(f, "the reader that began first is asked everything and ends"),
             Step::Crash(crash) => write!(f, "{crash}"),
-            Step::CrashDuring { said, after_yields, crash } => {
+            Step::CrashDuring { planned, after_yields, crash } => {
                 write!(f, "{crash} after {after_yields} yields of:")?;
-                list(f, said)
+                list(f, planned)
             }
             Step::Restart => write!(f, "a restart in peace"),
             Step::Checkpoint => write!(f, "every shard writes a checkpoint"),
@@ -227,9 +229,9 @@ impl fmt::Display for Step {
                 write!(f, "trouble for {whose}: {what:?}")
             }
             Step::Heal => write!(f, "the disk is well again"),
-            Step::Export { said, after_yields, crash } => {
+            Step::Export { planned, after_yields, crash } => {
                 write!(f, "an export{} after {after_yields} yields of:", Cut(crash))?;
-                list(f, said)
+                list(f, planned)
             }
             Step::Import => write!(f, "another store takes in the last export"),
             Step::Exchange { shard, imports, crash } => {
@@ -251,42 +253,49 @@ impl fmt::Display for Cut<'_> {
     }
 }
 
-fn list(f: &mut fmt::Formatter<'_>, said: &[Said]) -> fmt::Result {
-    said.iter().try_for_each(|said| write!(f, "\n        {said}"))
+fn list(f: &mut fmt::Formatter<'_>, planned: &[PlannedMessage]) -> fmt::Result {
+    for message in planned {
+        write!(f, "\n        {message}")?;
+    }
+    Ok(())
 }
 
-impl fmt::Display for Said {
+impl fmt::Display for PlannedMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Said { edge, shard, word } = self;
+        let PlannedMessage { edge, shard, kind } = self;
         write!(f, "edge {edge} to shard {shard}: ")?;
-        match word {
-            Word::DeltaBatch { says, promise_ms } => {
-                write!(f, "a slice, whole to {}: {says}", text(*promise_ms))
+        match kind {
+            MessageKind::DeltaBatch { data, promise_ms } => {
+                write!(f, "a slice, whole to {}: {data}", text(*promise_ms))
             }
-            Word::Promise { promise_ms } => write!(f, "nothing, whole to {}", text(*promise_ms)),
-            Word::OldPromise { back, .. } => write!(f, "a promise from {back} slices ago"),
-            Word::EarlyPromise { ahead, .. } => write!(f, "a promise for {ahead} slices ahead"),
-            Word::Repeat { back } => write!(f, "again its slice of {back} before the last"),
-            Word::Fork { back, .. } => {
+            MessageKind::Watermark { promise_ms } => {
+                write!(f, "nothing, whole to {}", text(*promise_ms))
+            }
+            MessageKind::OldWatermark { back, .. } => write!(f, "a promise from {back} slices ago"),
+            MessageKind::EarlyWatermark { ahead, .. } => {
+                write!(f, "a promise for {ahead} slices ahead")
+            }
+            MessageKind::Repeat { back } => write!(f, "again its slice of {back} before the last"),
+            MessageKind::Fork { back, .. } => {
                 write!(f, "another slice for that of {back} before the last")
             }
-            Word::Gap { ahead, .. } => write!(f, "a slice {ahead} too far"),
-            Word::WrongDigest { .. } => write!(f, "a slice with a wrong digest"),
-            Word::Stray { .. } => write!(f, "a slice with strays of another shard"),
-            Word::WrongShard { .. } => write!(f, "a slice that is meant for another shard"),
-            Word::Garbage { bytes } => write!(f, "{} bytes of garbage", bytes.len()),
-            Word::Exemplars { says } => write!(f, "exemplars: {says}"),
-            Word::Close => write!(f, "its end"),
-            Word::Cut { tenant, cuts_ms } => {
+            MessageKind::Gap { ahead, .. } => write!(f, "a slice {ahead} too far"),
+            MessageKind::WrongDigest { .. } => write!(f, "a slice with a wrong digest"),
+            MessageKind::Stray { .. } => write!(f, "a slice with strays of another shard"),
+            MessageKind::WrongShard { .. } => write!(f, "a slice that is meant for another shard"),
+            MessageKind::Garbage { bytes } => write!(f, "{} bytes of garbage", bytes.len()),
+            MessageKind::Exemplars { data } => write!(f, "exemplars: {data}"),
+            MessageKind::Close => write!(f, "its end"),
+            MessageKind::Cut { tenant, cuts_ms } => {
                 write!(f, "t{tenant} is kept from {} on", cuts_ms.map(text).join(", "))
             }
-            Word::ExpireSeries { forgets: Deletion { tenant, groups, series, to, .. } } => {
+            MessageKind::ExpireSeries { forgets: Deletion { tenant, groups, series, to, .. } } => {
                 write!(f, "forget t{tenant}/g{groups:?}/m{series:?} up to {}", text(*to))
             }
-            Word::ForgetSources { until_ms } => {
+            MessageKind::ExpireProducers { until_ms } => {
                 write!(f, "forget sources that were closed by {}", text(*until_ms))
             }
-            Word::DeleteCommand { number, deletes } => {
+            MessageKind::DeleteCommand { number, deletes } => {
                 let Deletion { tenant, groups, series, from, to } = deletes;
                 let range = format!("from {} to {}", text(*from), text(*to));
                 write!(f, "delete {number}: t{tenant}/g{groups:?}/m{series:?} {range}")
@@ -308,15 +317,15 @@ impl fmt::Display for Plain {
         if *self == Plain::default() {
             return write!(f, "empty");
         }
-        let mut runs = Vec::<((usize, usize, usize), Vec<i64>)>::new();
+        let mut grouped = Vec::<((usize, usize, usize), Vec<i64>)>::new();
         for (tenant, group, layout, end) in self.cells.keys() {
             let key = (*tenant, *group, *layout);
-            match runs.last_mut() {
+            match grouped.last_mut() {
                 Some((last, ends)) if *last == key => ends.push(*end),
-                _ => runs.push((key, vec![*end])),
+                _ => grouped.push((key, vec![*end])),
             }
         }
-        for ((tenant, group, layout), ends) in runs {
+        for ((tenant, group, layout), ends) in grouped {
             write!(f, "t{tenant}/g{group}/layout {layout} ")?;
             match ends.as_slice() {
                 [end] => write!(f, "{}; ", text(*end))?,

@@ -5,7 +5,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tributary_model::SampleValue;
 
-use super::Word;
+use super::MessageKind;
 use crate::histories::calendar::{DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS, month_start};
 use crate::histories::names::Names;
 use crate::histories::oracle::plain::{Cell, Deletion, Plain};
@@ -58,17 +58,20 @@ impl<'a> Values<'a> {
     }
 
     /// Draws a watermark, usually a few seconds behind the clock.
-    pub(super) fn promise(&self, rng: &mut StdRng) -> i64 {
+    pub(super) fn watermark(&self, rng: &mut StdRng) -> i64 {
         let behind_ms = if rng.gen_ratio(1, 8) { HOUR_MS } else { 10 * SECOND_MS };
         self.clock_ms - rng.gen_range(0..behind_ms)
     }
 
     /// Draws retention cutoffs. Coarser resolutions usually get earlier cutoffs, but not always.
-    pub(super) fn cut(&self, rng: &mut StdRng) -> Word {
+    pub(super) fn cut(&self, rng: &mut StdRng) -> MessageKind {
         let tenant = rng.gen_range(0..self.layouts.len());
         if rng.gen_ratio(1, 3) {
             // With these cutoffs the previous month soon expires, so that series can expire too.
-            return Word::Cut { tenant, cuts_ms: [self.clock_ms - rng.gen_range(0..DAY_MS); 5] };
+            return MessageKind::Cut {
+                tenant,
+                cuts_ms: [self.clock_ms - rng.gen_range(0..DAY_MS); 5],
+            };
         }
         let mut at_ms = self.clock_ms - rng.gen_range(0..LATEST_MS);
         let [raw, minutes, hours, exemplars] = [(); 4].map(|()| {
@@ -77,11 +80,11 @@ impl<'a> Values<'a> {
             cut_ms
         });
         let samples = self.clock_ms - rng.gen_range(0..2 * LATEST_MS);
-        Word::Cut { tenant, cuts_ms: [raw, minutes, hours, exemplars, samples] }
+        MessageKind::Cut { tenant, cuts_ms: [raw, minutes, hours, exemplars, samples] }
     }
 
     /// Draws a delete. Most cover recent data, for seconds to days; some have no start or no end.
-    pub(super) fn delete(&self, rng: &mut StdRng) -> Word {
+    pub(super) fn delete(&self, rng: &mut StdRng) -> MessageKind {
         let length_ms = match rng.gen_range(0..10) {
             0..3 => MINUTE_MS,
             3..6 => 2 * HOUR_MS,
@@ -97,11 +100,11 @@ impl<'a> Values<'a> {
             from: if rng.gen_ratio(1, 6) { i64::MIN } else { from },
             to: if rng.gen_ratio(1, 6) { i64::MAX } else { to },
         };
-        Word::DeleteCommand { number: rng.gen_range(0..20), deletes }
+        MessageKind::DeleteCommand { number: rng.gen_range(0..20), deletes }
     }
 
     /// Draws an expiry of groups, usually up to the current time.
-    pub(super) fn forget(&self, rng: &mut StdRng) -> Word {
+    pub(super) fn forget(&self, rng: &mut StdRng) -> MessageKind {
         let late_ms = if rng.gen_ratio(1, 4) { LATEST_MS } else { 1 };
         let to = self.clock_ms - rng.gen_range(0..late_ms);
         let forgets = Deletion {
@@ -111,7 +114,7 @@ impl<'a> Values<'a> {
             from: i64::MIN,
             to,
         };
-        Word::ExpireSeries { forgets }
+        MessageKind::ExpireSeries { forgets }
     }
 
     pub(super) fn plain(&self, rng: &mut StdRng) -> Plain {
@@ -202,7 +205,9 @@ impl<'a> Values<'a> {
             let end_ms = first_ms + number * step_ms;
             let mut cell = cell(rng, self.names.layouts[layout].buckets());
             cell.count += more;
-            cell.buckets.first_entry().into_iter().for_each(|mut first| *first.get_mut() += more);
+            if let Some(mut first) = cell.buckets.first_entry() {
+                *first.get_mut() += more;
+            }
             plain.cells.insert((tenant, group, layout, end_ms), cell);
         }
     }

@@ -35,7 +35,7 @@ pub(crate) struct Plain {
 /// A tenant's retention cutoffs. Data that ended at or before a cutoff is no longer kept in that
 /// resolution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Cuts {
+pub(crate) struct Cutoffs {
     pub(crate) raw: i64,
     pub(crate) minutes: i64,
     pub(crate) hours: i64,
@@ -55,7 +55,7 @@ pub(crate) struct Opening {
 /// The result of reading a group in one layout: the sum up to the start of a range, and the windows
 /// after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct GroupResult {
     pub(crate) opening: Opening,
     pub(crate) windows: BTreeMap<i64, Cell>,
     pub(crate) hidden: BTreeMap<i64, Cell>,
@@ -89,10 +89,10 @@ impl Plain {
 
     /// Returns the batch without the samples that have expired, or that are more than ten minutes
     /// ahead of its arrival.
-    pub(crate) fn timely(&self, came_ms: i64, cuts: impl Fn(usize) -> Cuts) -> Plain {
+    pub(crate) fn timely(&self, came_ms: i64, cutoffs: impl Fn(usize) -> Cutoffs) -> Plain {
         let mut timely = self.clone();
         let latest_ms = came_ms.saturating_add(10 * MINUTE_MS);
-        let is_timely = |tenant, time| time > cuts(tenant).samples && time <= latest_ms;
+        let is_timely = |tenant, time| time > cutoffs(tenant).samples && time <= latest_ms;
         timely.points.retain(|(tenant, _, time), _| is_timely(*tenant, *time));
         timely
     }
@@ -102,52 +102,54 @@ impl Plain {
         &self,
         tenant: usize,
         group: usize,
-        (from, to): (i64, i64),
-        cuts: &Cuts,
+        from: i64,
+        to: i64,
+        cutoffs: &Cutoffs,
         classic_buckets: &[Vec<u16>],
-    ) -> BTreeMap<usize, Told> {
-        let from = from.max(cuts.hours);
-        let mut told = BTreeMap::<usize, Told>::new();
-        let all = (tenant, group, 0, i64::MIN)..=(tenant, group, usize::MAX, i64::MAX);
-        let cells = self.cells.range(all.clone()).map(|cell| (cell, false));
-        for (((.., layout, end), cell), is_silent) in
-            cells.chain(self.hidden.range(all).map(|cell| (cell, true)))
+    ) -> BTreeMap<usize, GroupResult> {
+        let from = from.max(cutoffs.hours);
+        let mut result = BTreeMap::<usize, GroupResult>::new();
+        let keys = (tenant, group, 0, i64::MIN)..=(tenant, group, usize::MAX, i64::MAX);
+        let cells = self.cells.range(keys.clone()).map(|cell| (cell, false));
+        for (((.., layout, end), cell), is_hidden) in
+            cells.chain(self.hidden.range(keys).map(|cell| (cell, true)))
         {
-            let end = cuts.window(*end);
+            let end = cutoffs.window(*end);
             if end > to.max(from) {
                 continue;
             }
-            let told = told.entry(*layout).or_default();
+            let result = result.entry(*layout).or_default();
             let cell = &cell.classic(&classic_buckets[*layout]);
-            match (end <= from, is_silent) {
-                (true, _) => told.opening.add(cell),
-                (false, true) => told.hidden.entry(end).or_default().add(cell),
-                (false, false) => told.windows.entry(end).or_default().add(cell),
+            match (end <= from, is_hidden) {
+                (true, _) => result.opening.add(cell),
+                (false, true) => result.hidden.entry(end).or_default().add(cell),
+                (false, false) => result.windows.entry(end).or_default().add(cell),
             }
         }
-        told
+        result
     }
 
     /// Hides the windows in a range, and removes its samples and exemplars. A hidden window in full
     /// resolution moves to the start of its hour or of the range, whichever is later.
-    pub(crate) fn delete(&mut self, deletion: &Deletion, cuts: &Cuts) {
+    pub(crate) fn delete(&mut self, deletion: &Deletion, cutoffs: &Cutoffs) {
         let Deletion { tenant, groups, series, from, to } = deletion;
         let is_inside = |time: i64| *from < time && time <= *to;
         for (key, cell) in std::mem::take(&mut self.cells) {
-            let (of, group, layout, end) = key;
-            if of != *tenant || !groups.contains(&group) || !is_inside(cuts.window(end)) {
+            let (key_tenant, group, layout, end) = key;
+            if key_tenant != *tenant || !groups.contains(&group) || !is_inside(cutoffs.window(end))
+            {
                 self.cells.insert(key, cell);
                 continue;
             }
             let hour = (end - 1).div_euclid(HOUR_MS) * HOUR_MS;
-            let end = if end > cuts.raw { hour.max(*from) + 1 } else { end };
-            self.hidden.entry((of, group, layout, end)).or_default().add(&cell);
+            let end = if end > cutoffs.raw { hour.max(*from) + 1 } else { end };
+            self.hidden.entry((key_tenant, group, layout, end)).or_default().add(&cell);
         }
-        self.points.retain(|(of, number, time), _| {
-            of != tenant || !series.contains(number) || !is_inside(*time)
+        self.points.retain(|(key_tenant, number, time), _| {
+            key_tenant != tenant || !series.contains(number) || !is_inside(*time)
         });
-        self.exemplars.retain(|(of, group, minute), _| {
-            of != tenant || !groups.contains(group) || !is_inside(*minute)
+        self.exemplars.retain(|(key_tenant, group, minute), _| {
+            key_tenant != tenant || !groups.contains(group) || !is_inside(*minute)
         });
     }
 
@@ -162,20 +164,20 @@ impl Plain {
     }
 
     /// Returns the content that each tenant's retention cutoffs leave.
-    pub(crate) fn kept(&self, cuts: impl Fn(usize) -> Cuts) -> Plain {
+    pub(crate) fn kept(&self, cutoffs: impl Fn(usize) -> Cutoffs) -> Plain {
         let mut kept = Plain::default();
         for ((tenant, group, layout, end), cell) in &self.cells {
-            let cuts = cuts(*tenant);
-            let end = cuts.window(*end);
-            if end > cuts.hours {
+            let cutoffs = cutoffs(*tenant);
+            let end = cutoffs.window(*end);
+            if end > cutoffs.hours {
                 kept.cells.entry((*tenant, *group, *layout, end)).or_default().add(cell);
             }
         }
         let points =
-            self.points.iter().filter(|((tenant, _, time), _)| *time > cuts(*tenant).samples);
+            self.points.iter().filter(|((tenant, _, time), _)| *time > cutoffs(*tenant).samples);
         kept.points = points.map(|(key, bits)| (*key, *bits)).collect();
         kept.exemplars = self.exemplars.clone();
-        kept.exemplars.retain(|(tenant, _, minute), _| *minute > cuts(*tenant).exemplars);
+        kept.exemplars.retain(|(tenant, _, minute), _| *minute > cutoffs(*tenant).exemplars);
         kept
     }
 
@@ -186,8 +188,8 @@ impl Plain {
         from: i64,
         to: i64,
     ) -> BTreeMap<i64, Slowest> {
-        let all = (tenant, group, i64::MIN)..=(tenant, group, i64::MAX);
-        let inside = self.exemplars.range(all).filter(|((.., end), _)| from < *end && *end <= to);
+        let keys = (tenant, group, i64::MIN)..=(tenant, group, i64::MAX);
+        let inside = self.exemplars.range(keys).filter(|((.., end), _)| from < *end && *end <= to);
         inside.map(|((.., end), slowest)| (*end, *slowest)).collect()
     }
 
@@ -198,8 +200,8 @@ impl Plain {
         from: i64,
         to: i64,
     ) -> BTreeMap<i64, u64> {
-        let all = (tenant, series, i64::MIN)..=(tenant, series, i64::MAX);
-        let inside = self.points.range(all).filter(|((.., time), _)| from < *time && *time <= to);
+        let keys = (tenant, series, i64::MIN)..=(tenant, series, i64::MAX);
+        let inside = self.points.range(keys).filter(|((.., time), _)| from < *time && *time <= to);
         inside.map(|((.., time), bits)| (*time, *bits)).collect()
     }
 }
@@ -209,21 +211,23 @@ impl Cell {
         self.count += other.count;
         self.spans += other.spans;
         self.sum += other.sum;
-        other.buckets.iter().for_each(|(at, units)| *self.buckets.entry(*at).or_default() += units);
+        for (at, units) in &other.buckets {
+            *self.buckets.entry(*at).or_default() += units;
+        }
     }
 
     /// Converts the cell's fine buckets into classic buckets.
     fn classic(&self, classic: &[u16]) -> Cell {
         let mut cell = Cell { buckets: BTreeMap::new(), ..*self };
-        self.buckets.iter().for_each(|(at, units)| {
+        for (at, units) in &self.buckets {
             *cell.buckets.entry(classic[usize::from(*at)]).or_default() += units;
-        });
+        }
         cell
     }
 }
 
-impl Cuts {
-    pub(crate) const NONE: Cuts = Cuts {
+impl Cutoffs {
+    pub(crate) const NONE: Cutoffs = Cutoffs {
         raw: i64::MIN,
         minutes: i64::MIN,
         hours: i64::MIN,
@@ -239,7 +243,7 @@ impl Cuts {
         let minutes = day(minutes).max(self.minutes).max(hours);
         let exemplars = day(exemplars).max(self.exemplars);
         let samples = day(samples).max(self.samples);
-        Cuts { raw: day(raw).max(self.raw).max(minutes), minutes, hours, exemplars, samples }
+        Cutoffs { raw: day(raw).max(self.raw).max(minutes), minutes, hours, exemplars, samples }
     }
 
     /// Returns the end of the window or rollup that contains the window ending at `end`.
@@ -258,8 +262,8 @@ impl Opening {
         self.count += u128::from(cell.count);
         self.spans += u128::from(cell.spans);
         self.sum += cell.sum;
-        cell.buckets
-            .iter()
-            .for_each(|(at, units)| *self.buckets.entry(*at).or_default() += u128::from(*units));
+        for (at, units) in &cell.buckets {
+            *self.buckets.entry(*at).or_default() += u128::from(*units);
+        }
     }
 }

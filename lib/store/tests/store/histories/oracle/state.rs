@@ -7,7 +7,7 @@ use tributary_model::MAX_AHEAD_MS;
 use tributary_proto::{Ack, Digest, ProducerId, ProducerMessage, Seq};
 use tributary_store::{DeleteId, RetentionCutoffs, SetRetention, ShardCommand};
 
-use super::plain::{Cuts, Deletion, Plain};
+use super::plain::{Cutoffs, Deletion, Plain};
 use crate::histories::calendar::start_of_month;
 use crate::histories::history::edges::Proposal;
 use crate::histories::names::TENANTS;
@@ -17,16 +17,16 @@ pub(crate) struct State {
     /// The content of all applied proposals.
     pub(crate) plain: Plain,
     /// The retention cutoffs of each tenant.
-    cuts: BTreeMap<usize, Cuts>,
+    cutoffs: BTreeMap<usize, Cutoffs>,
     deleted: Vec<(DeleteId, Arc<Deletion>)>,
-    producers: BTreeMap<ProducerId, Source>,
+    producers: BTreeMap<ProducerId, Producer>,
     /// The watermark up to which closed producers have expired, and the highest watermark among
     /// them.
     forgotten: Option<(i64, Option<i64>)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Source {
+struct Producer {
     last: u64,
     /// The digest of each applied batch, by its number.
     digests: BTreeMap<u64, Digest>,
@@ -48,7 +48,7 @@ pub(crate) type Completeness = (Option<i64>, Vec<(ProducerId, i64)>);
 impl State {
     pub(crate) fn expect(&self, proposal: &Proposal) -> Expected {
         use Ack::{DigestMismatch, Duplicate, OutOfSequence, ProducerClosed};
-        let unheard = Source::default();
+        let unheard = Producer::default();
         let entry = match &proposal.entry {
             ShardCommand::FromEdge(entry) => entry,
             ShardCommand::FromEvaluator { .. } | ShardCommand::SuspendProducers { .. } => {
@@ -56,7 +56,7 @@ impl State {
             }
             ShardCommand::SetRetention(cut) => {
                 let (tenant, moved) = self.moved(cut);
-                let is_known = moved == self.cuts(tenant);
+                let is_known = moved == self.cutoffs(tenant);
                 return if is_known { Expected::Answered(Duplicate) } else { Expected::Taken };
             }
             ShardCommand::DeleteCommand(delete) => {
@@ -74,7 +74,7 @@ impl State {
         }
         let producer = self.producers.get(&entry.producer()).unwrap_or(&unheard);
         let last = producer.last;
-        let answer = match entry {
+        let response = match entry {
             ProducerMessage::Close { .. } if producer.is_closed => Duplicate,
             _ if producer.is_closed => ProducerClosed,
             ProducerMessage::Close { .. } | ProducerMessage::Exemplars { .. } => {
@@ -89,10 +89,10 @@ impl State {
                 let is_known = producer.digests.get(&batch.seq.0) == Some(&batch.digest);
                 if is_known { Duplicate } else { DigestMismatch }
             }
-            _ if !proposal.is_sound => return Expected::Malformed,
+            _ if !proposal.is_valid => return Expected::Malformed,
             _ => return Expected::Taken,
         };
-        Expected::Answered(answer)
+        Expected::Answered(response)
     }
 
     /// Applies a proposal for which `expect` has returned `Taken`.
@@ -103,26 +103,28 @@ impl State {
                 unreachable!("histories have no rules and no restores")
             }
             ShardCommand::SetRetention(cut) => {
-                let (tenant, cuts) = self.moved(cut);
-                self.cuts.insert(tenant, cuts);
-                return self.let_go_of_gone(tenant);
+                let (tenant, cutoffs) = self.moved(cut);
+                self.cutoffs.insert(tenant, cutoffs);
+                return self.forget_expired_deletes(tenant);
             }
             ShardCommand::ExpireSeries(_) => {
-                let gone = start_of_month(self.cuts(proposal.deletes.tenant).hours);
+                let gone = start_of_month(self.cutoffs(proposal.deletes.tenant).hours);
                 let until = start_of_month(proposal.deletes.to).min(gone);
                 return self.plain.forget(&proposal.deletes, until);
             }
             ShardCommand::ExpireProducers { until_ms } => return self.forget_producers(*until_ms),
             ShardCommand::DeleteCommand(delete) => {
-                let cuts = self.cuts(proposal.deletes.tenant);
-                self.plain.delete(&proposal.deletes, &cuts);
+                let cutoffs = self.cutoffs(proposal.deletes.tenant);
+                self.plain.delete(&proposal.deletes, &cutoffs);
                 self.deleted.push((delete.id, proposal.deletes.clone()));
-                return self.let_go_of_gone(proposal.deletes.tenant);
+                return self.forget_expired_deletes(proposal.deletes.tenant);
             }
         };
-        let says = match entry {
-            ProducerMessage::Batch(_) => proposal.says.timely(proposal.came_ms, |of| self.cuts(of)),
-            ProducerMessage::Exemplars { .. } => (*proposal.says).clone(),
+        let data = match entry {
+            ProducerMessage::Batch(_) => {
+                proposal.data.timely(proposal.came_ms, |tenant| self.cutoffs(tenant))
+            }
+            ProducerMessage::Exemplars { .. } => (*proposal.data).clone(),
             _ => Plain::default(),
         };
         let is_forgotten = self.is_forgotten(entry);
@@ -150,39 +152,42 @@ impl State {
             }
         };
         producer.promised_ms = producer.promised_ms.max(promised_ms);
-        self.plain.add(&says);
+        self.plain.add(&data);
     }
 
     /// The ranges in which a group was deleted.
     pub(crate) fn deleted(&self, tenant: usize, group: usize) -> Vec<(i64, i64)> {
-        let deletions = self.deleted.iter().map(|(_, deletion)| deletion);
-        let of_group = deletions.filter(|of| of.tenant == tenant && of.groups.contains(&group));
-        of_group.map(|of| (of.from, of.to)).collect()
+        self.deleted
+            .iter()
+            .map(|(_, deletion)| deletion)
+            .filter(|deletion| deletion.tenant == tenant && deletion.groups.contains(&group))
+            .map(|deletion| (deletion.from, deletion.to))
+            .collect()
     }
 
-    pub(crate) fn cuts(&self, tenant: usize) -> Cuts {
-        self.cuts.get(&tenant).copied().unwrap_or(Cuts::NONE)
+    pub(crate) fn cutoffs(&self, tenant: usize) -> Cutoffs {
+        self.cutoffs.get(&tenant).copied().unwrap_or(Cutoffs::NONE)
     }
 
     /// Returns the content that can still be read under the retention cutoffs.
     pub(crate) fn kept(&self) -> Plain {
-        self.plain.kept(|tenant| self.cuts(tenant))
+        self.plain.kept(|tenant| self.cutoffs(tenant))
     }
 
     /// The tenant of the command, and its cutoffs afterwards.
-    fn moved(&self, cut: &SetRetention) -> (usize, Cuts) {
+    fn moved(&self, cut: &SetRetention) -> (usize, Cutoffs) {
         let tenant = TENANTS.iter().position(|name| *name == cut.tenant).expect("one of them");
         let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms } =
             cut.cutoffs;
-        let cuts = [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms];
-        (tenant, self.cuts(tenant).moved(cuts))
+        let cutoffs = [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms];
+        (tenant, self.cutoffs(tenant).moved(cutoffs))
     }
 
     /// Forgets the deletes whose whole range has expired.
-    fn let_go_of_gone(&mut self, tenant: usize) {
-        let cuts = self.cuts(tenant);
-        let gone = cuts.hours.min(cuts.exemplars).min(cuts.samples);
-        self.deleted.retain(|(_, of)| of.tenant != tenant || of.to > gone);
+    fn forget_expired_deletes(&mut self, tenant: usize) {
+        let cutoffs = self.cutoffs(tenant);
+        let gone = cutoffs.hours.min(cutoffs.exemplars).min(cutoffs.samples);
+        self.deleted.retain(|(_, deletion)| deletion.tenant != tenant || deletion.to > gone);
     }
 
     /// Limits `until_ms` to the lowest watermark of the live producers. Returns `None` if producers

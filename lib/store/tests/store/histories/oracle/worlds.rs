@@ -64,12 +64,12 @@ impl Worlds {
     pub(crate) fn answered(
         &mut self,
         proposal: &Proposal,
-        answer: Result<Ack, ProposeError>,
+        response: Result<Ack, ProposeError>,
     ) -> Result<(), String> {
-        match answer {
+        match response {
             Err(ProposeError::Unavailable { .. }) => self.doubt(proposal),
             Ok(Ack::Applied) => self.believe(proposal, Expected::Taken)?,
-            Ok(answer) => self.believe(proposal, Expected::Answered(answer))?,
+            Ok(response) => self.believe(proposal, Expected::Answered(response))?,
             Err(ProposeError::Malformed { .. }) => self.believe(proposal, Expected::Malformed)?,
         }
         self.deduplicate()
@@ -111,7 +111,9 @@ impl Worlds {
             ));
         }
         if seen == Expected::Taken {
-            self.states.iter_mut().for_each(|state| state.take(proposal));
+            for state in &mut self.states {
+                state.take(proposal);
+            }
         }
         Ok(())
     }

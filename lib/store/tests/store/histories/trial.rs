@@ -9,15 +9,14 @@ use tributary_proto::{Ack, ProposeError};
 use tributary_store::{ShardCommand, View};
 
 use crate::histories::history::edges::{Edges, Proposal};
-use crate::histories::history::{Crash, History, Pace, Said, Step, Trouble, Word};
-use crate::histories::moves::Backup;
+use crate::histories::history::{Crash, History, MessageKind, Pace, PlannedMessage, Step, Trouble};
 use crate::histories::names::{Names, SHARDS};
 use crate::histories::oracle::plain::Plain;
 use crate::histories::oracle::state::State;
 use crate::histories::oracle::worlds::Worlds;
 use crate::histories::questions::{Asked, Question};
 use crate::histories::send::{Answered, Glimpse, Progress, propose_all, send, watch};
-use crate::histories::subject::{Ground, Subject};
+use crate::histories::subject::{Backend, Subject};
 use crate::histories::tally::Tally;
 
 /// The number of random questions for each shard after each step.
@@ -35,7 +34,16 @@ const PROBE: usize = 99;
 
 pub(crate) type Verdict = Result<(), String>;
 
-pub(crate) struct Run<'a> {
+/// A complete export.
+#[derive(Clone)]
+pub(crate) struct Backup {
+    pub(crate) name: String,
+    /// The states in which each shard may have been exported. Imports narrow them down.
+    pub(crate) states: Vec<Vec<State>>,
+}
+
+/// One execution of a history: the store under test, the simulated edges, and the oracle.
+pub(crate) struct Trial<'a> {
     pub(crate) names: &'a Names,
     pub(crate) subject: Subject,
     pub(crate) worlds: Vec<Worlds>,
@@ -59,11 +67,15 @@ struct Reader {
     states: Vec<State>,
 }
 
-pub(crate) async fn run(history: &History, ground: Ground, names: &Names) -> Result<Tally, String> {
+pub(crate) async fn run(
+    history: &History,
+    backend: Backend,
+    names: &Names,
+) -> Result<Tally, String> {
     let head_bytes = HEADS[history.seed as usize % HEADS.len()];
-    let subject = Subject::open(ground, head_bytes).await?;
+    let subject = Subject::open(backend, head_bytes).await?;
     let worlds = (0..SHARDS).map(|_| Worlds::new()).collect();
-    let mut run = Run {
+    let mut trial = Trial {
         names,
         subject,
         worlds,
@@ -78,22 +90,22 @@ pub(crate) async fn run(history: &History, ground: Ground, names: &Names) -> Res
     for (number, drawn) in (1..).zip(&history.steps) {
         let mut rng = StdRng::seed_from_u64(drawn.dice);
         let checked = async {
-            run.step(&drawn.step, &mut rng).await?;
-            run.check(&mut rng, number % EVERYTHING == 0).await
+            trial.step(&drawn.step, &mut rng).await?;
+            trial.check(&mut rng, number % EVERYTHING == 0).await
         };
         checked.await.map_err(|wrong| format!("step {number}: {wrong}"))?;
     }
-    run.finish(history.seed).await.map_err(|wrong| format!("at the end: {wrong}"))?;
-    run.tally.histories = 1;
-    run.tally.steps = history.steps.len() as u64;
-    Ok(run.tally)
+    trial.finish(history.seed).await.map_err(|wrong| format!("at the end: {wrong}"))?;
+    trial.tally.histories = 1;
+    trial.tally.steps = history.steps.len() as u64;
+    Ok(trial.tally)
 }
 
-impl Run<'_> {
+impl Trial<'_> {
     async fn step(&mut self, step: &Step, rng: &mut StdRng) -> Verdict {
         match step {
-            Step::Say { said, pace, is_watched } => {
-                self.say(&self.sendable(said), *pace, *is_watched, rng).await
+            Step::Say { planned, pace, is_watched } => {
+                self.say(&self.sendable(planned), *pace, *is_watched, rng).await
             }
             Step::SayAgain => {
                 let rest = self.edges.rest(self.is_careful());
@@ -109,8 +121,8 @@ impl Run<'_> {
                 self.ask_reader(reader, &Question::Everything).await.map(drop)
             }
             Step::Crash(crash) => self.crash(*crash).await,
-            Step::CrashDuring { said, after_yields, crash } => {
-                self.crash_during(&self.sendable(said), *after_yields, *crash).await
+            Step::CrashDuring { planned, after_yields, crash } => {
+                self.crash_during(&self.sendable(planned), *after_yields, *crash).await
             }
             Step::Restart => self.restart().await,
             Step::Trouble(trouble) => {
@@ -124,8 +136,8 @@ impl Run<'_> {
             }
             Step::Checkpoint => self.checkpoint().await,
             Step::Heal => self.heal().await,
-            Step::Export { said, after_yields, crash } => {
-                self.export(said, *after_yields, *crash).await
+            Step::Export { planned, after_yields, crash } => {
+                self.export(planned, *after_yields, *crash).await
             }
             Step::Import => self.import_elsewhere(rng).await,
             Step::Exchange { shard, imports, crash } => {
@@ -142,8 +154,12 @@ impl Run<'_> {
 
     /// Omits the messages to shards with an outstanding response. Like real edges, the simulated
     /// ones only resend to such a shard.
-    fn sendable(&self, said: &[Said]) -> Vec<Said> {
-        said.iter().filter(|said| !self.worlds[said.shard].has_unanswered).cloned().collect()
+    fn sendable(&self, planned: &[PlannedMessage]) -> Vec<PlannedMessage> {
+        planned
+            .iter()
+            .filter(|planned| !self.worlds[planned.shard].has_unanswered)
+            .cloned()
+            .collect()
     }
 
     async fn checkpoint(&mut self) -> Verdict {
@@ -157,7 +173,7 @@ impl Run<'_> {
 
     async fn say(
         &mut self,
-        said: &[Said],
+        planned: &[PlannedMessage],
         pace: Pace,
         is_watched: bool,
         rng: &mut StdRng,
@@ -172,16 +188,16 @@ impl Run<'_> {
         let watching = async {
             if is_watched { watch(subject, names, &states, rng, &progress).await } else { vec![] }
         };
-        let sending = send(subject, edges, names, said, pace, is_careful, &progress);
+        let sending = send(subject, edges, names, planned, pace, is_careful, &progress);
         let (answered, glimpses) = futures::join!(sending, watching);
         check_glimpses(&glimpses, &answered, &states, self.names, &mut self.tally)?;
         self.believe(&answered)
     }
 
     pub(crate) fn believe(&mut self, answered: &[Answered]) -> Verdict {
-        for (proposal, answer) in answered {
-            self.count(answer);
-            if let Err(error @ ProposeError::Unavailable { .. }) = answer
+        for (proposal, response) in answered {
+            self.count(response);
+            if let Err(error @ ProposeError::Unavailable { .. }) = response
                 && !self.may_fail(proposal.shard)
             {
                 return Err(format!("{proposal} has no answer, and the disk is well: {error}"));
@@ -189,7 +205,7 @@ impl Run<'_> {
             let held = |worlds: &Worlds| worlds.likely().plain.cells.len() as u64;
             let worlds = &mut self.worlds[proposal.shard];
             let before = held(worlds);
-            worlds.answered(proposal, answer.clone())?;
+            worlds.answered(proposal, response.clone())?;
             // Only expiry is counted here, although a delete removes cells too.
             if matches!(proposal.entry, ShardCommand::ExpireSeries(_)) {
                 self.tally.forgotten += before.saturating_sub(held(worlds));
@@ -198,9 +214,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn count(&mut self, answer: &Result<Ack, ProposeError>) {
+    fn count(&mut self, response: &Result<Ack, ProposeError>) {
         self.tally.proposals += 1;
-        match answer {
+        match response {
             Ok(Ack::Applied) => self.tally.taken += 1,
             Err(ProposeError::Unavailable { .. }) => self.tally.unanswered += 1,
             _ => self.tally.told_otherwise += 1,
@@ -225,16 +241,24 @@ impl Run<'_> {
         self.subject.crash(crash);
         self.begin_again().await?;
         self.tally.crashes += 1;
-        self.worlds.iter_mut().try_for_each(Worlds::restarted)
+        for worlds in &mut self.worlds {
+            worlds.restarted()?;
+        }
+        Ok(())
     }
 
-    async fn crash_during(&mut self, said: &[Said], after_yields: usize, crash: Crash) -> Verdict {
+    async fn crash_during(
+        &mut self,
+        planned: &[PlannedMessage],
+        after_yields: usize,
+        crash: Crash,
+    ) -> Verdict {
         let is_careful = self.is_careful();
         let subject = &self.subject;
         let names = self.names;
         let progress = Progress::default();
         let sending =
-            send(subject, &mut self.edges, names, said, Pace::AtOnce, is_careful, &progress);
+            send(subject, &mut self.edges, names, planned, Pace::AtOnce, is_careful, &progress);
         let crashing = async {
             for _ in 0..after_yields {
                 yield_now().await;
@@ -247,14 +271,14 @@ impl Run<'_> {
     }
 
     pub(crate) fn believe_until_cut(&mut self, answered: &[Answered], is_careful: bool) -> Verdict {
-        for (proposal, answer) in answered {
-            self.count(answer);
-            let is_unanswered = answer.as_ref().is_err_and(ProposeError::is_retryable);
+        for (proposal, response) in answered {
+            self.count(response);
+            let is_unanswered = response.as_ref().is_err_and(ProposeError::is_retryable);
             let worlds = &mut self.worlds[proposal.shard];
             if is_unanswered && !is_careful && self.subject.is_in_memory() {
                 worlds.cut_off(proposal);
             } else {
-                worlds.answered(proposal, answer.clone())?;
+                worlds.answered(proposal, response.clone())?;
             }
         }
         Ok(())
@@ -263,7 +287,10 @@ impl Run<'_> {
     async fn restart(&mut self) -> Verdict {
         self.begin_again().await?;
         self.tally.restarts += 1;
-        self.worlds.iter_mut().try_for_each(Worlds::restarted)
+        for worlds in &mut self.worlds {
+            worlds.restarted()?;
+        }
+        Ok(())
     }
 
     async fn begin_again(&mut self) -> Verdict {
@@ -291,26 +318,28 @@ impl Run<'_> {
         // head.
         self.checkpoint().await?;
         for shard in 0..SHARDS {
-            let word = Word::DeltaBatch { says: Plain::default(), promise_ms: i64::MIN };
-            self.until_answered(Said { edge: PROBE, shard, word }).await?;
+            let kind = MessageKind::DeltaBatch { data: Plain::default(), promise_ms: i64::MIN };
+            self.until_answered(PlannedMessage { edge: PROBE, shard, kind }).await?;
         }
         self.look_at_exports().await
     }
 
-    async fn until_answered(&mut self, said: Said) -> Verdict {
+    async fn until_answered(&mut self, planned: PlannedMessage) -> Verdict {
         for _ in 0..TRIES {
-            let proposals = self.edges.resolve(&said, self.names, false);
+            let proposals = self.edges.resolve(&planned, self.names, false);
             let answered = self.propose(proposals).await?;
-            if answered.iter().all(|(_, answer)| answer.is_ok()) {
+            if answered.iter().all(|(_, response)| response.is_ok()) {
                 return Ok(());
             }
         }
-        Err(format!("shard {} stays without an answer though its disk is well", said.shard))
+        Err(format!("shard {} stays without an answer though its disk is well", planned.shard))
     }
 
     async fn propose(&mut self, proposals: Vec<Proposal>) -> Result<Vec<Answered>, String> {
         let answered = propose_all(&self.subject, proposals, &Progress::default()).await;
-        answered.iter().for_each(|(proposal, answer)| self.edges.heard(proposal, answer));
+        for (proposal, response) in &answered {
+            self.edges.heard(proposal, response);
+        }
         self.edges.settle();
         self.believe(&answered)?;
         Ok(answered)
@@ -335,7 +364,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn check(&mut self, rng: &mut StdRng, of_everything: bool) -> Verdict {
+    async fn check(&mut self, rng: &mut StdRng, reads_everything: bool) -> Verdict {
         for _ in 0..self.readers.len() {
             let reader = self.readers.remove(0);
             let state = &reader.states[0];
@@ -345,7 +374,7 @@ impl Run<'_> {
             self.readers.push(reader);
         }
         for shard in 0..SHARDS {
-            let is_all = of_everything || self.worlds[shard].is_doubtful();
+            let is_all = reads_everything || self.worlds[shard].is_doubtful();
             let drawn = (0..QUESTIONS).map(|_| Question::draw(rng, self.worlds[shard].likely()));
             let everything = is_all.then_some(Question::Everything);
             for question in drawn.chain(everything).collect::<Vec<_>>() {
@@ -358,15 +387,15 @@ impl Run<'_> {
     async fn ask(&mut self, shard: usize, question: &Question) -> Verdict {
         self.tally.questions += 1;
         let view = self.subject.view(shard);
-        let told = question.ask(&view, shard, self.names).await;
-        let Some(told) = self.readable(shard, told, question)? else { return Ok(()) };
+        let result = question.ask(&view, shard, self.names).await;
+        let Some(result) = self.readable(shard, result, question)? else { return Ok(()) };
         let worlds = &mut self.worlds[shard];
         let names = self.names;
-        if worlds.keep(|state| question.expected(state, shard, names) == told) {
+        if worlds.keep(|state| question.expected(state, shard, names) == result) {
             return Ok(());
         }
         let expected = question.expected(worlds.likely(), shard, names);
-        Err(format!("shard {shard} was asked for {question}\n{}", expected.against(&told)))
+        Err(format!("shard {shard} was asked for {question}\n{}", expected.against(&result)))
     }
 
     async fn ask_reader(
@@ -375,14 +404,16 @@ impl Run<'_> {
         question: &Question,
     ) -> Result<Reader, String> {
         self.tally.held_questions += 1;
-        let told = question.ask(&reader.view, reader.shard, self.names).await;
-        let Some(told) = self.readable(reader.shard, told, question)? else { return Ok(reader) };
+        let result = question.ask(&reader.view, reader.shard, self.names).await;
+        let Some(result) = self.readable(reader.shard, result, question)? else {
+            return Ok(reader);
+        };
         let shard = reader.shard;
         let names = self.names;
         let expected = question.expected(&reader.states[0], shard, names);
-        reader.states.retain(|state| question.expected(state, shard, names) == told);
+        reader.states.retain(|state| question.expected(state, shard, names) == result);
         if reader.states.is_empty() {
-            let wrong = expected.against(&told);
+            let wrong = expected.against(&result);
             return Err(format!(
                 "a held reader of shard {shard} was asked for {question}\n{wrong}"
             ));
@@ -393,11 +424,11 @@ impl Run<'_> {
     fn readable(
         &self,
         shard: usize,
-        told: Asked,
+        result: Asked,
         question: &Question,
     ) -> Result<Option<crate::histories::questions::Answer>, String> {
-        match told {
-            Ok(told) => Ok(Some(told)),
+        match result {
+            Ok(result) => Ok(Some(result)),
             Err(_) if self.may_fail(shard) => Ok(None),
             Err(error) => Err(format!(
                 "shard {shard} does not tell {question}, and its disk is well: {error}"
@@ -429,22 +460,24 @@ fn check_glimpses(
             continue;
         }
         let mut way = vec![state.clone()];
-        for (proposal, answer) in answered.iter().filter(|(proposal, _)| proposal.shard == shard) {
+        for (proposal, response) in answered.iter().filter(|(proposal, _)| proposal.shard == shard)
+        {
             let mut state = way.last().expect("not empty").clone();
-            if *answer == Ok(Ack::Applied) {
+            if *response == Ok(Ack::Applied) {
                 state.take(proposal);
             }
             way.push(state);
         }
         let mut at = 0;
-        for Glimpse { answered, question, told, .. } in glimpses {
-            let told =
-                told.as_ref().map_err(|error| format!("a glimpse of {question}: {error}"))?;
+        for Glimpse { answered, question, result, .. } in glimpses {
+            let result =
+                result.as_ref().map_err(|error| format!("a glimpse of {question}: {error}"))?;
             at = at.max(*answered);
-            let found =
-                way[at..].iter().position(|state| question.expected(state, shard, names) == *told);
+            let found = way[at..]
+                .iter()
+                .position(|state| question.expected(state, shard, names) == *result);
             let Some(found) = found else {
-                let wrong = question.expected(&way[at], shard, names).against(told);
+                let wrong = question.expected(&way[at], shard, names).against(result);
                 return Err(format!("shard {shard} was asked for {question} meanwhile\n{wrong}"));
             };
             at += found;
