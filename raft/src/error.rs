@@ -10,7 +10,8 @@ use tributary_metadata::{RaftGroupId, Rejection, id_text};
 use tributary_model::codec::DecodeError;
 use tributary_wal::streams::StreamError;
 
-/// The request may or may not have taken effect, and can be repeated.
+/// Why a request to a Raft group or to another core has failed. The request may or may not have
+/// taken effect, and can be repeated.
 #[derive(Debug, Error)]
 pub enum ReplicationError {
     #[error(transparent)]

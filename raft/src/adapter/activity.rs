@@ -7,24 +7,26 @@ use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
-    /// The local replica heard its leader, led itself, or voted for a candidate.
+    /// When the local replica last heard from its leader, was the leader, or voted for a candidate.
     pub(crate) leader: LastSeen,
-    /// The Raft group had a leader that a quorum followed.
+    /// When the Raft group last had a leader that a quorum followed.
     pub(crate) quorum: LastSeen,
-    /// The local replica had all committed entries.
+    /// When the local replica was last known to have all committed entries.
     pub(crate) current: LastSeen,
-    /// Another core was copying the local replica, or was receiving the entries after its copy.
+    /// When another core was last copying the local replica, or receiving the entries after its
+    /// copy.
     pub(crate) copy: LastSeen,
-    /// This core, as the leader, sent an append without entries to a member that lagged.
+    /// When this core, as the leader, last sent an append without entries to a lagging member.
     pub(crate) reminder: LastSeen,
-    /// The write to the log that is under way began.
+    /// When the write to the log that is under way began. It is unset between writes.
     pub(crate) writing: LastSeen,
-    /// The longest write that has ended since this was last taken.
+    /// The duration of the longest write that has ended since `take_longest_write` was last called.
     longest_write: Mutex<Option<Duration>>,
-    /// The state machine began to apply the entries on which it is working.
+    /// When the state machine began to apply its current entries. It is unset while that is idle.
     pub(crate) applying: LastSeen,
-    /// The shard has refused a message because earlier batches are missing, and has begun to do so.
+    /// When the shard last refused a message because earlier batches are missing.
     pub(crate) last_refusal: LastSeen,
+    /// When the current series of such refusals began.
     first_refusal: LastSeen,
 }
 
@@ -57,7 +59,9 @@ impl Activity {
         ended.max(self.writing.elapsed())
     }
 
-    /// A copy outlasts 20 seconds without a response, and pauses to keep to its rate.
+    /// Whether another core has worked on a copy of the local replica within the last minute. The
+    /// limit is long because a copy outlasts 20 seconds without a response, and pauses to keep to
+    /// its rate.
     pub(crate) fn is_being_copied(&self) -> bool {
         self.copy.is_within(Duration::from_secs(60))
     }
@@ -69,7 +73,8 @@ impl Activity {
         self.last_refusal.record();
     }
 
-    /// An edge repeats a refused message at least every two seconds.
+    /// Whether the shard has kept refusing messages for at least `RECENT`. An edge repeats a
+    /// refused message at least every two seconds.
     pub(crate) fn is_refusing(&self) -> bool {
         self.last_refusal.is_recent() && !self.first_refusal.is_recent()
     }

@@ -31,6 +31,7 @@ use crate::node::raft_node::RaftNode;
 /// How long an entry waits for the leader's lease. Then it is rejected, and proposed again.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A running openraft node for one local replica. A restart of openraft makes a new instance.
 pub(crate) struct Instance {
     pub(crate) raft: Raft,
     pub(crate) log: RaftLog,
@@ -154,7 +155,7 @@ impl Instance {
         self.server.borrow_watched().vote
     }
 
-    /// The vote by which this core leads, if it does.
+    /// This core's committed vote as the leader, or `None` if it is not the leader.
     pub(crate) fn leading_vote(&self) -> Option<Vote> {
         let server = self.server.borrow_watched();
         let is_own = server.vote.committed && server.vote.leader_id.node_id == server.id;

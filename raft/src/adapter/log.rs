@@ -26,7 +26,7 @@ use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log_index::{LogIndex, READ_BYTES};
 use crate::adapter::types::{
     Entry, LogId, MEMBERS, Proposal, StoredMembers, TypeConfig, VOTE, Vote, decode_members,
-    decode_vote, encode_members, encode_vote, first_members, leader_of, log_id, sole_vote,
+    decode_vote, encode_members, encode_vote, entry_leader, first_members, log_id, sole_vote,
 };
 use crate::node::raft_node::RaftNode;
 
@@ -222,9 +222,9 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.persist(|| self.streams.put_metadata(self.stream, VOTE, encoded.clone())).await
     }
 
-    /// The saved members are committed, so openraft applies the log up to them at its start.
-    /// Otherwise a leader that needs a lagging member for its quorum could not export a replica
-    /// that fits its members.
+    /// Tells openraft up to which entry it may apply the log at its start: the entry of the saved
+    /// members, which are committed. Otherwise a leader that needs a lagging member for its quorum
+    /// could not export a replica that fits its members.
     ///
     /// A sole member applies its whole log before its election. The election appends an entry, and
     /// a full log has space for that only after a checkpoint of applied entries.
@@ -258,10 +258,9 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
         let append = || self.streams.append(self.stream, first, records.clone());
         self.persist(append).await?;
-        records
-            .iter()
-            .try_for_each(|record| self.index().push(record))
-            .map_err(io::Error::other)?;
+        for record in &records {
+            self.index().push(record).map_err(io::Error::other)?;
+        }
         callback.io_completed(Ok(()));
         Ok(())
     }
@@ -273,7 +272,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         Ok(())
     }
 
-    /// Does not wait for the disk: after a crash, the entries are purged again.
+    /// Purges the entries up to `last`, without waiting for the disk: after a crash, they are
+    /// purged again.
     async fn purge(&mut self, last: LogId) -> io::Result<()> {
         let next = Index(last.index + 1);
         self.persist(|| self.streams.purge_lazily(self.stream, next)).await?;
@@ -282,7 +282,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 }
 
-/// An entry as a record of the log, and for other members.
+/// Encodes an entry as a record of the log. Other members receive it in the same form.
 pub(crate) fn encode_entry(entry: Entry) -> io::Result<Bytes> {
     let content = match entry.payload {
         EntryPayload::Blank => EntryContent::Blank,
@@ -295,7 +295,7 @@ pub(crate) fn encode_entry(entry: Entry) -> io::Result<Bytes> {
             return Err(io::Error::other("an entry without its content"));
         }
     };
-    Ok(LogEntry { leader: leader_of(&entry.log_id), content }.encode())
+    Ok(LogEntry { leader: entry_leader(&entry.log_id), content }.encode())
 }
 
 pub(crate) fn decode_entry(index: u64, record: &Bytes) -> Option<Entry> {

@@ -11,15 +11,18 @@ use tributary_store::{EntryContent, Leader, LogEntry, LogPosition};
 use tributary_wal::Index;
 use tributary_wal::streams::{StreamError, StreamId, StreamReader};
 
-use crate::adapter::types::{Entry, LogId, Members, Proposal, decode_members, last_of, log_id};
+use crate::adapter::types::{
+    Entry, LogId, Members, Proposal, decode_members, last_log_id_before, log_id,
+};
 
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
-/// Limits the memory for the entries in front of a checkpoint, to about 2 MiB for each shard.
+/// The most entries that are kept in front of a checkpoint. That limits their memory to about 2 MiB
+/// for each shard.
 const MAX_KEPT_ENTRIES: usize = 60_000;
 
-/// The entries from an index on are kept although a checkpoint contains them, but only the last so
-/// many bytes.
+/// A request to keep entries although a checkpoint contains them: those from the index `from` on,
+/// but only as many of the latest ones as fit into `bytes`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeptEntries {
     pub(crate) from: u64,
@@ -38,7 +41,8 @@ pub(crate) struct LogIndex {
 
 #[derive(Clone, Debug)]
 struct Logged {
-    /// Neighbours share it, since a core has hundreds of thousands of entries and few leaders.
+    /// The entry's leader and kind. Consecutive entries share one allocation, since a core has
+    /// hundreds of thousands of entries and few leaders.
     header: Arc<Header>,
     bytes: u32,
 }
@@ -57,8 +61,9 @@ enum Kind {
 }
 
 impl LogIndex {
-    /// Reads a stream. The entries that the checkpoint contains are only `for_others`, and damage
-    /// among them is skipped.
+    /// Builds the index by reading a stream. The entries that the checkpoint contains are included
+    /// only if `for_others` says that other members or the backup may need them. Damage among those
+    /// entries is skipped.
     pub(crate) async fn read(
         reader: &StreamReader,
         stream: StreamId,
@@ -90,7 +95,7 @@ impl LogIndex {
         // openraft needs the id of the entry in front of the first one.
         let purged = match first {
             0 => None,
-            _ if first == checkpoint.entries => last_of(checkpoint),
+            _ if first == checkpoint.entries => last_log_id_before(checkpoint),
             _ => entries.pop_front().map(|entry| log_id(entry.header.leader, first)),
         };
         Ok(LogIndex { purged, released: None, entries })
@@ -143,7 +148,8 @@ impl LogIndex {
         self.purged = Some(last);
     }
 
-    /// Allows the purge of the first `durable` entries, except for those that any of `kept` has.
+    /// Allows the purge of the first `durable` entries, except for those that one of `kept` asks to
+    /// keep.
     pub(crate) fn release(&mut self, durable: u64, kept: &[KeptEntries]) {
         let held = durable.saturating_sub(self.first()).min(self.entries.len() as u64);
         let mut entries = 0;
@@ -170,21 +176,23 @@ impl LogIndex {
 
 /// Extracts the index information from a record of the log.
 fn logged(record: &Bytes, previous: Option<&Logged>) -> Result<Logged, StreamError> {
-    let entry = LogEntry::decode(record);
-    let header = entry.ok().and_then(|LogEntry { leader, content }| {
-        let kind = match content {
-            EntryContent::Blank => Kind::Blank,
-            EntryContent::Membership(encoded) => {
-                Kind::Members(Box::new(decode_members(&encoded)?.membership().clone()))
-            }
-            EntryContent::Commands(_) => Kind::Commands,
-        };
-        Some(Header { leader, kind })
-    });
-    let header = header.ok_or(StreamError::Unfit { what: "an entry of the log cannot be read" })?;
+    let header = decode_header(record)
+        .ok_or(StreamError::Unfit { what: "an entry of the log cannot be read" })?;
     let header = match previous {
         Some(previous) if *previous.header == header => previous.header.clone(),
         _ => Arc::new(header),
     };
     Ok(Logged { header, bytes: record.len() as u32 })
+}
+
+fn decode_header(record: &Bytes) -> Option<Header> {
+    let LogEntry { leader, content } = LogEntry::decode(record).ok()?;
+    let kind = match content {
+        EntryContent::Blank => Kind::Blank,
+        EntryContent::Membership(encoded) => {
+            Kind::Members(Box::new(decode_members(&encoded)?.membership().clone()))
+        }
+        EntryContent::Commands(_) => Kind::Commands,
+    };
+    Some(Header { leader, kind })
 }

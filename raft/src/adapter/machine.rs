@@ -20,7 +20,7 @@ use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
 use crate::adapter::types::{
-    Entry, LogId, Response, Snapshot, SnapshotMeta, StoredMembers, TypeConfig, last_of,
+    Entry, LogId, Response, Snapshot, SnapshotMeta, StoredMembers, TypeConfig, last_log_id_before,
 };
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
@@ -89,7 +89,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembers)> {
         let state = self.replica.state().ok_or_else(|| self.error("the replica has failed"))?;
-        Ok((last_of(state.applied), self.members.clone()))
+        Ok((last_log_id_before(state.applied), self.members.clone()))
     }
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>

@@ -16,12 +16,12 @@ use tributary_store::{Leader, LogPosition, ReplicaState};
 use tributary_wal::Index;
 use tributary_wal::streams::{MetadataKey, StreamId, StreamsHandle};
 
-use crate::adapter::types::{Entry, Proposal, TypeConfig, leader_of};
+use crate::adapter::types::{Entry, Proposal, TypeConfig, entry_leader};
 use crate::node::raft_node::RaftNode;
 
 pub(crate) const METADATA_FILE: &str = "META";
 pub(crate) const RULE_STATES_FILE: &str = "RULES";
-/// The number of entries whose outcomes are kept for those who proposed them.
+/// The number of latest entries whose outcomes are kept, so that their proposers can look them up.
 const OUTCOMES_KEPT: usize = 1000;
 /// The most entries between two checkpoints.
 const CHECKPOINT_ENTRIES: u64 = 1000;
@@ -33,7 +33,7 @@ pub(crate) struct MetadataReplica {
     node: Arc<RaftNode>,
     disk: Arc<dyn Disk>,
     pub(crate) log: StreamsHandle,
-    /// `None` while the replica is absent or damaged.
+    /// The replica's stream and log positions. It is `None` while the replica is absent or damaged.
     pub(crate) state: watch::Sender<Option<ReplicaState>>,
     applied: Mutex<Checkpoint>,
     /// The outcomes of the latest entries, by their indexes. All replicas compute the same ones, so
@@ -42,8 +42,8 @@ pub(crate) struct MetadataReplica {
 }
 
 impl MetadataReplica {
-    /// Reads the last checkpoint. The first core of a new cluster writes the `first` content before
-    /// that.
+    /// Opens the replica from its last checkpoint. If `is_new`, as on the first core of a new
+    /// cluster, it writes the `first` content as that checkpoint beforehand.
     pub(crate) async fn open(
         node: Arc<RaftNode>,
         disk: Arc<dyn Disk>,
@@ -95,7 +95,7 @@ impl MetadataReplica {
     ) -> io::Result<Content> {
         let Checkpoint { entries, mut content, .. } = self.applied.lock().await.clone();
         for entry in log.try_get_log_entries(entries..).await? {
-            if let Some(command) = command_of(&entry)
+            if let Some(command) = entry_command(&entry)
                 && content.apply(command).is_none()
             {
                 return Err(io::Error::other(UNKNOWN_COMMAND));
@@ -110,7 +110,7 @@ impl MetadataReplica {
         // After an error, openraft starts again with entries that are applied already.
         let next = applied.entries;
         for entry in entries.iter().filter(|entry| entry.log_id.index >= next) {
-            if let Some(command) = command_of(entry) {
+            if let Some(command) = entry_command(entry) {
                 let outcome = applied.content.apply(command).ok_or(UNKNOWN_COMMAND)?;
                 let mut outcomes = self.outcomes.lock().await;
                 outcomes.insert(entry.log_id.index, outcome);
@@ -118,7 +118,7 @@ impl MetadataReplica {
                     outcomes.pop_first();
                 }
             }
-            let Leader { term, node } = leader_of(&entry.log_id);
+            let Leader { term, node } = entry_leader(&entry.log_id);
             applied.entries = entry.log_id.index + 1;
             applied.term = term;
             applied.node = node;
@@ -132,7 +132,7 @@ impl MetadataReplica {
                 > self.node.options.entries_kept.min(CHECKPOINT_ENTRIES)
         {
             match self.disk.replace(self.file, applied.encode()).await {
-                Ok(()) => checkpoint = position_of(&applied),
+                Ok(()) => checkpoint = checkpoint_position(&applied),
                 Err(error) => {
                     warn!(%error, "{} cannot be written to its file; will retry", self.id);
                 }
@@ -183,7 +183,7 @@ impl MetadataReplica {
     async fn begin_at(&self, checkpoint: Checkpoint) {
         let mut applied = self.applied.lock().await;
         *applied = checkpoint;
-        self.publish(&applied, position_of(&applied));
+        self.publish(&applied, checkpoint_position(&applied));
     }
 
     fn publish(&self, applied: &Checkpoint, checkpoint: LogPosition) {
@@ -199,18 +199,18 @@ impl MetadataReplica {
         }
         self.state.send_replace(Some(ReplicaState {
             stream: StreamId(self.id.0),
-            applied: position_of(applied),
+            applied: checkpoint_position(applied),
             checkpoint,
         }));
     }
 }
 
-fn command_of(entry: &Entry) -> Option<&Bytes> {
+fn entry_command(entry: &Entry) -> Option<&Bytes> {
     let EntryPayload::Normal(Proposal::Inline(command)) = &entry.payload else { return None };
-    Some(command).filter(|command| !command.is_empty())
+    if command.is_empty() { None } else { Some(command) }
 }
 
-pub(crate) fn position_of(checkpoint: &Checkpoint) -> LogPosition {
+pub(crate) fn checkpoint_position(checkpoint: &Checkpoint) -> LogPosition {
     let leader = Leader { term: checkpoint.term, node: checkpoint.node };
     LogPosition { entries: checkpoint.entries, leader }
 }

@@ -28,7 +28,7 @@ use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 
-/// The time between two questions whether a member has caught up.
+/// The interval at which the leader asks a member that is making a copy whether it has caught up.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The network of one Raft group.
@@ -128,7 +128,8 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         Ok(response)
     }
 
-    /// Only the successor is notified, since no lease keeps the other members from voting for it.
+    /// Announces a leadership transfer. Only the successor is notified, since no lease keeps the
+    /// other members from voting for it.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
@@ -216,7 +217,7 @@ fn unreachable(reason: impl ToString) -> Unreachable<TypeConfig> {
     Unreachable::new(&io::Error::other(reason.to_string()))
 }
 
-/// Hands the entries of a leader to openraft.
+/// Passes the entries of a leader's append request to openraft, and returns the response.
 pub(crate) async fn answer_append(
     raft: &Raft,
     activity: &Activity,
@@ -237,7 +238,7 @@ pub(crate) async fn answer_append(
     Ok(AppendResponse { outcome: Some(outcome) })
 }
 
-/// Hands the request of a candidate to openraft.
+/// Passes a candidate's vote or pre-vote request to openraft, and returns the response.
 pub(crate) async fn answer_vote(
     raft: &Raft,
     request: RequestVote,

@@ -27,8 +27,9 @@ openraft::declare_raft_types!(
         AsyncRuntime = SupervisedRuntime<Runtime>,
 );
 
-/// The metadata of a Raft group's stream in the log.
+/// The metadata key under which a Raft group's stream in the log stores the vote.
 pub(crate) const VOTE: MetadataKey = MetadataKey(0);
+/// The metadata key under which a Raft group's stream in the log stores the committed members.
 pub(crate) const MEMBERS: MetadataKey = MetadataKey(1);
 
 /// The content of an entry.
@@ -62,12 +63,12 @@ pub(crate) fn log_id(leader: Leader, index: u64) -> LogId {
     LogId::new(LeaderId { term: leader.term, node_id: leader.node }, index)
 }
 
-pub(crate) fn leader_of(id: &LogId) -> Leader {
+pub(crate) fn entry_leader(id: &LogId) -> Leader {
     Leader { term: id.leader_id.term, node: id.leader_id.node_id }
 }
 
 /// The id of the last entry in front of a position.
-pub(crate) fn last_of(position: LogPosition) -> Option<LogId> {
+pub(crate) fn last_log_id_before(position: LogPosition) -> Option<LogId> {
     position.entries.checked_sub(1).map(|index| log_id(position.leader, index))
 }
 
@@ -115,15 +116,15 @@ struct EncodedMembers(Option<(u64, u64, u64)>, Vec<BTreeSet<u64>>, BTreeSet<u64>
 pub(crate) fn encode_members(stored: &StoredMembers) -> Bytes {
     let id = stored.log_id().map(|id| (id.leader_id.term, id.leader_id.node_id, id.index));
     let members = stored.membership();
-    let all = members.nodes().map(|(node, _)| *node).collect();
-    let encoded = EncodedMembers(id, members.get_joint_config().clone(), all);
+    let nodes = members.nodes().map(|(node, _)| *node).collect();
+    let encoded = EncodedMembers(id, members.get_joint_config().clone(), nodes);
     serde_json::to_vec(&encoded).expect("numbers can be encoded").into()
 }
 
 pub(crate) fn decode_members(encoded: &[u8]) -> Option<StoredMembers> {
-    let EncodedMembers(id, voters, all) = serde_json::from_slice(encoded).ok()?;
+    let EncodedMembers(id, voters, nodes) = serde_json::from_slice(encoded).ok()?;
     let id = id.map(|(term, node, index)| log_id(Leader { term, node }, index));
-    Some(StoredMembership::new(id, Membership::new_with_defaults(voters, all)))
+    Some(StoredMembership::new(id, Membership::new_with_defaults(voters, nodes)))
 }
 
 #[cfg(test)]
@@ -140,7 +141,7 @@ mod tests {
         let id = log_id(Leader { term: 2, node: 3 }, 400);
         let changing = StoredMembership::new(
             Some(id),
-            Membership::new_with_defaults(joint, BTreeSet::from_iter(1..=5)),
+            Membership::new_with_defaults(joint, (1..=5).collect::<BTreeSet<_>>()),
         );
         for members in [changing, first_members([9].into(), [3].into())] {
             assert_eq!(decode_members(&encode_members(&members)), Some(members));

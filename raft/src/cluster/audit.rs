@@ -84,11 +84,11 @@ impl Cluster {
 
     /// A new record without an outcome, for the actor of the current request.
     pub fn audit_record(&self, event: AuditEvent) -> AuditRecord {
-        let of_request = SCOPE.try_with(|scope| {
+        let request_actor = SCOPE.try_with(|scope| {
             scope.has_record.store(true, Relaxed);
             scope.actor.clone()
         });
-        let actor = of_request.unwrap_or_else(|_| {
+        let actor = request_actor.unwrap_or_else(|_| {
             let name = self.membership().cores.get(&self.id()).map(|core| core.name.clone());
             let name = format!("core/{}", name.unwrap_or_default());
             Actor { name, address: String::new(), section: AuditOwner::Nodes }
@@ -114,7 +114,8 @@ impl Cluster {
     }
 }
 
-/// A client that disconnects cancels its request, but not a change that was proposed already.
+/// Writes an audit record to the process's log when it is dropped. A client that disconnects
+/// cancels its request, but not a change that was proposed already.
 struct LogOnDrop(AuditRecord);
 
 impl Drop for LogOnDrop {

@@ -15,7 +15,7 @@ use tributary_runtime::{Clock, Metric, NamedBudget};
 use tributary_store::{LogPosition, Replica, StoreHandle};
 
 use crate::adapter::local_replica::LocalReplica;
-use crate::adapter::types::leader_of;
+use crate::adapter::types::entry_leader;
 use crate::error::ReplicationError;
 use crate::node::core_condition::CoreCondition;
 use crate::node::peer::Traffic;
@@ -83,7 +83,8 @@ impl Cluster {
         self.node.clock.now_ms()
     }
 
-    /// The cluster time, less a jump ahead by more than a day that no operator has confirmed.
+    /// The cluster time, without any forward jump of more than a day that no operator has
+    /// confirmed.
     pub fn steady_now_ms(&self) -> i64 {
         self.node.deletion_clock.without_jump(self.now_ms())
     }
@@ -212,13 +213,13 @@ impl Cluster {
         }
     }
 
-    /// The end of the local log. For a shard on which Raft does not run, it is that of the applied
-    /// entries.
+    /// The position of the end of the local log. For a shard on which Raft does not run, it is the
+    /// position after the applied entries.
     pub fn log_end(&self, group: RaftGroupId) -> Option<LogPosition> {
         match self.group(group).running() {
             Some(instance) => {
                 let last = instance.log.last()?;
-                Some(LogPosition { entries: last.index + 1, leader: leader_of(&last) })
+                Some(LogPosition { entries: last.index + 1, leader: entry_leader(&last) })
             }
             None if group.is_shard() => {
                 self.replica(ShardId(group.number())).state.borrow().map(|state| state.applied)
@@ -229,7 +230,7 @@ impl Cluster {
 
     /// Waits until a shard has been without a working leader for longer than an election takes.
     pub async fn await_unavailable(&self, shard: ShardId) {
-        self.groups.of(shard).unavailable().await;
+        self.groups.for_shard(shard).unavailable().await;
     }
 
     /// The local replica of a shard, which may be absent.
@@ -237,7 +238,8 @@ impl Cluster {
         self.groups.replica(shard)
     }
 
-    /// Returns `None` unless this core has a caught-up replica of the shard.
+    /// The applied entries of a shard's local replica, for the backup. It is `None` unless this
+    /// core has a caught-up replica of the shard.
     pub fn applied_log(&self, shard: ShardId) -> Option<AppliedLog> {
         self.groups.applied_log(shard)
     }
@@ -304,7 +306,8 @@ impl Cluster {
         self.node.progress.since_revert()
     }
 
-    /// Whether this core is slow or has an unreliable network, and another one that is up is well.
+    /// Whether this core should pass work to others: it is slow or has an unreliable network, and
+    /// another core is up and healthy.
     pub fn should_shed_work(&self) -> bool {
         let can_take_over = |core: &u64| self.is_up(*core) && !self.node.is_avoided(*core);
         self.node.is_avoided(self.id()) && self.other_cores().iter().any(can_take_over)
@@ -321,7 +324,8 @@ impl Cluster {
         peer.report().and(peer.round_trip())
     }
 
-    /// Returns `None` unless the core is this one, or answers heartbeats.
+    /// The health of a core according to the heartbeats. It is `None` unless the core is this one,
+    /// or responds to heartbeats.
     pub fn condition_of(&self, core: u64) -> Option<CoreCondition> {
         self.node.condition_of(core)
     }
@@ -337,14 +341,14 @@ impl Cluster {
         self.node.is_low_on_space(core)
     }
 
-    /// Says whether this core's disk is nearly full. A shard takes no batches while most of its
+    /// Records whether this core's disk is nearly full. A shard takes no batches while most of its
     /// disks are.
     pub fn set_low_on_space(&self, is_low: bool) {
         self.node.set_low_on_space(is_low);
     }
 
-    /// Says how much of this core's disk is free. The log takes only a part of that for members
-    /// that are down.
+    /// Records how many bytes of this core's disk are free. The log takes only a part of that for
+    /// members that are down.
     pub fn set_free_bytes(&self, bytes: u64) {
         self.groups.log_budget.set_available_bytes(bytes + self.store.log().bytes);
     }

@@ -31,15 +31,16 @@ use crate::node::raft_node::RaftNode;
 use crate::node::restore_file::{RESTORE_FILE, read_restore_file};
 
 const STARTING: &str = "this core is starting";
-/// The backoff between two attempts to join, and the interval between two log lines about them.
+/// The backoff between two attempts to join.
 const JOIN_BACKOFF: Duration = Duration::from_millis(200);
+/// The interval between two log lines about failed attempts to join.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// Serves other nodes as soon as the core listens. Until its data is open, it only identifies
-/// itself.
+/// The link service of a core, which serves other nodes as soon as the core listens. Until the
+/// core's data is open, it only responds with its identity.
 pub struct LinkedCore {
     id: u64,
-    /// A random number that only this process knows.
+    /// A random number that tells this process from another one with the same core id.
     boot: u64,
     options: CoreOptions,
     links: Option<CoreLinks>,
@@ -139,7 +140,7 @@ impl LinkedCore {
         ))
     }
 
-    /// Answers all requests from now on.
+    /// Passes all further requests to `service`, once the core's data is open.
     pub fn serve(&self, service: impl LinkService) {
         assert!(self.service.set(Box::new(service)).is_ok(), "a core has one service");
     }
@@ -147,13 +148,13 @@ impl LinkedCore {
     async fn find_cluster(&self) -> Result<Membership, MembershipError> {
         let id = self.id;
         let options = &self.options;
-        let record = match self.links.as_ref().filter(|_| !options.bootstraps) {
-            Some(links) => NodeRecord {
+        let record = match &self.links {
+            Some(links) if !options.bootstraps => NodeRecord {
                 id,
                 membership: Some(self.ask_to_join(links).await?),
                 ..NodeRecord::default()
             },
-            None => {
+            _ => {
                 let membership = match read_restore_file(&*self.file.disk).await? {
                     Some(restored) => restored.membership(id, options.member()),
                     None => {
@@ -179,7 +180,8 @@ impl LinkedCore {
         loop {
             let mut problems = Vec::new();
             let found =
-                join_all(Vec::from_iter(peers.iter().map(|address| links.identify(address)))).await;
+                join_all(peers.iter().map(|address| links.identify(address)).collect::<Vec<_>>())
+                    .await;
             for (address, core) in peers.iter().zip(found) {
                 if let Err(problem) = core {
                     problems.push(problem.to_string());

@@ -16,11 +16,13 @@ use crate::cluster::handle::Cluster;
 use crate::error::ReplicationError;
 use crate::replication::raft_groups::ChangeError;
 
-/// A watermark that is further ahead of the cluster time is from a clock that is wrong.
+/// The most milliseconds by which a watermark may be ahead of the cluster time. One that is further
+/// ahead comes from a wrong clock.
 const MAX_WATERMARK_LEAD_MS: i64 = 10_000;
-/// The latest end of a window that is open now, relative to the clock.
+/// The most milliseconds by which the end of a window that is open now lies ahead of the clock.
 const OPEN_WINDOW_MS: i64 = 60_000;
-/// The beginning of 2026. No release existed then, so an earlier watermark is from a wrong clock.
+/// The earliest plausible watermark: the beginning of 2026. No release existed before, so an
+/// earlier one is from a wrong clock.
 const EARLIEST_WATERMARK_MS: i64 = 1_767_225_600_000;
 
 #[async_trait]
@@ -38,10 +40,10 @@ impl Shards for Cluster {
         let is_gap = matches!(message, ProducerMessage::Gap { .. });
         let edge = message.producer().edge;
         let ack = self.propose_with_plausible_watermark(shard, message).await?;
-        let activity = &self.groups.of(shard).activity;
+        let activity = &self.groups.for_shard(shard).activity;
         match ack {
             // An edge with only some tenants must not be able to make the cluster unhealthy.
-            Ack::OutOfSequence(_) if self.tenants_of(edge).is_some() => {}
+            Ack::OutOfSequence(_) if self.edge_tenants(edge).is_some() => {}
             Ack::OutOfSequence(_) => activity.record_refusal(),
             Ack::Applied if is_gap => activity.last_refusal.clear(),
             _ => {}
@@ -92,7 +94,7 @@ impl Shards for Cluster {
     }
 
     async fn report_loss(&self, edge: EdgeId, report: ReportLoss) -> Result<(), String> {
-        let loss = self.loss_of(edge, &report).map_err(|error| error.to_string())?;
+        let loss = self.loss_from_report(edge, &report).map_err(|error| error.to_string())?;
         self.record_loss(loss).await.map_err(|error| error.to_string())
     }
 }
@@ -113,10 +115,10 @@ impl Cluster {
         Box::pin(self.change_without_record(MetadataCommand::LogDelete { request })).await
     }
 
-    /// Records a loss in the cluster metadata, unless that has it.
+    /// Records a data loss in the cluster metadata, unless it is recorded already.
     pub async fn record_loss(&self, loss: DataLoss) -> Result<(), ChangeError> {
         // After a restore, all edges report about the same for each shard.
-        let _turn = self.groups.recording_loss.lock().await;
+        let _recording = self.groups.recording_loss.lock().await;
         if !self.metadata().losses.has(&loss) {
             self.change(MetadataCommand::RecordLoss(loss.clone())).await?;
             let DataLoss { shards, causes, .. } = &loss;
@@ -133,7 +135,7 @@ impl Cluster {
     /// Whether a shard has refused the messages of an edge for seconds, because it lacks earlier
     /// ones that it had acknowledged.
     pub fn is_blocked(&self, shard: ShardId) -> bool {
-        self.groups.of(shard).activity.is_refusing()
+        self.groups.for_shard(shard).activity.is_refusing()
     }
 
     /// Whether most disks that hold a shard have free space for batches.
@@ -144,11 +146,14 @@ impl Cluster {
     /// Returns the local replica, once it has all that was acknowledged before this call.
     pub async fn latest_view(&self, shard: ShardId) -> Result<View, ReplicationError> {
         let is_caught_up = self.groups.caught_up(shard).await == Ok(true);
-        self.store.view(shard).filter(|_| is_caught_up).ok_or(ReplicationError::Lagging)
+        match self.store.view(shard) {
+            Some(view) if is_caught_up => Ok(view),
+            _ => Err(ReplicationError::Lagging),
+        }
     }
 
-    /// The tenants of an edge, unless it has all.
-    fn tenants_of(&self, edge: EdgeId) -> Option<BTreeSet<Tenant>> {
+    /// The tenants to which an edge is restricted, or `None` if it may write for all.
+    fn edge_tenants(&self, edge: EdgeId) -> Option<BTreeSet<Tenant>> {
         self.metadata().scope_of(edge)?.tenants.clone()
     }
 
@@ -157,15 +162,16 @@ impl Cluster {
         shard: ShardId,
         edge: EdgeId,
     ) -> Result<EdgeProducers, ReplicationError> {
-        let timeline = self.groups.of(shard).instance()?.timeline;
+        let timeline = self.groups.for_shard(shard).instance()?.timeline;
         let producers = self.latest_view(shard).await?.producers_of(edge);
-        if self.groups.of(shard).instance()?.timeline != timeline {
+        if self.groups.for_shard(shard).instance()?.timeline != timeline {
             return Err(ReplicationError::Rebuilt(shard.into()));
         }
         Ok(EdgeProducers { timeline: timeline.0, ..producers })
     }
 
-    /// Keeps the wrong clock of an edge from doing harm that outlasts it.
+    /// Proposes a message, and replaces its watermark if that is implausible. So the wrong clock of
+    /// an edge does no harm that outlasts it.
     async fn propose_with_plausible_watermark(
         &self,
         shard: ShardId,
@@ -198,12 +204,18 @@ impl Cluster {
         let now_ms = self.now_ms();
         let count = messages.len();
         let edge = messages[0].producer().edge;
-        let are_ahead = Vec::from_iter(messages.iter().map(|of| is_from_the_future(of, now_ms)));
+        let are_ahead: Vec<_> =
+            messages.iter().map(|message| is_from_the_future(message, now_ms)).collect();
         let present_ms = now_ms - now_ms % MAX_WATERMARK_LEAD_MS;
-        let plausible = |(message, is_ahead): (ProducerMessage, &bool)| {
-            if *is_ahead { message.with_watermark(present_ms) } else { message }
-        };
-        let messages = Vec::from_iter(messages.into_iter().zip(&are_ahead).map(plausible));
+        let messages: Vec<_> = messages
+            .into_iter()
+            .zip(&are_ahead)
+            .map(
+                |(message, is_ahead)| {
+                    if *is_ahead { message.with_watermark(present_ms) } else { message }
+                },
+            )
+            .collect();
         let cluster = self.clone();
         // The task goes on if the edge stops waiting, since the shard's next response would not
         // tell of a loss.
@@ -228,7 +240,7 @@ impl Cluster {
         let name = self.metadata().edges.get(&edge.to_string()).map(|edge| edge.name.to_string());
         warn!(edge = name, %shard, "samples are dropped, since the edge's clock is far ahead of the cluster time");
         loss.edges.extend(name);
-        loss.tenants = self.tenants_of(edge);
+        loss.tenants = self.edge_tenants(edge);
         while let Err(ChangeError::Unavailable(_)) = self.record_loss(loss.clone()).await
             && !self.is_stopping()
         {
@@ -236,7 +248,7 @@ impl Cluster {
         }
     }
 
-    fn loss_of(&self, edge: EdgeId, report: &ReportLoss) -> Result<DataLoss, ChangeError> {
+    fn loss_from_report(&self, edge: EdgeId, report: &ReportLoss) -> Result<DataLoss, ChangeError> {
         let metadata = self.metadata();
         let to_ms = report.to_ms.min(self.now_ms());
         let mut loss = match report.shard {
@@ -254,7 +266,7 @@ impl Cluster {
             }
         };
         loss.edges.extend(metadata.edges.get(&edge.to_string()).map(|edge| edge.name.to_string()));
-        Ok(DataLoss { tenants: self.tenants_of(edge), ..loss })
+        Ok(DataLoss { tenants: self.edge_tenants(edge), ..loss })
     }
 }
 

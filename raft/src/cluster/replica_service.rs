@@ -76,7 +76,7 @@ impl ReplicaService {
             RequestKind::Delete(request) => {
                 let shard = cluster.shard(request.shard)?;
                 // Without a running replica, the store would pass the delete on once more.
-                groups.of(shard).instance()?;
+                groups.for_shard(shard).instance()?;
                 let delete = DeleteRequest::decode(&bulk)?;
                 ResponseKind::Delete(store.delete_in(shard, delete).await.into())
             }
@@ -146,7 +146,7 @@ impl ReplicaService {
         let shards = shards.collect::<Result<Vec<_>, _>>()?;
         let mut lagging = Vec::new();
         for (position, shard) in shards.iter().enumerate() {
-            let group = self.cluster.groups.of(*shard);
+            let group = self.cluster.groups.for_shard(*shard);
             let has_entries = match request.entries.get(position) {
                 Some(entries @ 1..) => group.await_applied(entries - 1, APPLY_TIMEOUT).await,
                 _ => true,

@@ -24,7 +24,7 @@ pub trait ShardReader: Send + Sync + 'static {
     async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, ReplicationError>;
 }
 
-/// The way to the shards that this core cannot read itself.
+/// Reads through other cores the shards for which this core has no caught-up replica.
 pub struct ShardReads {
     cluster: Cluster,
     /// For each core that did not respond, the time until which it is asked only if there is no
@@ -39,8 +39,8 @@ impl ShardReads {
         Arc::new(ShardReads { cluster, avoided: Mutex::default() })
     }
 
-    /// Divides shards among few cores, without the pairs in `failed`. Leaves out shards for which
-    /// no core is left.
+    /// Assigns the shards to as few cores as it can, and never a shard to a core if that pair is in
+    /// `failed`. A shard for which no core is left is omitted.
     fn choose(
         &self,
         shards: &[ShardId],
@@ -50,7 +50,7 @@ impl ShardReads {
         let cores = self.cluster.other_cores();
         let holders: HashMap<_, _> = shards
             .iter()
-            .map(|shard| (*shard, self.cluster.groups.of(*shard).other_holders()))
+            .map(|shard| (*shard, self.cluster.groups.for_shard(*shard).other_holders()))
             .collect();
         let mut parts = Vec::new();
         let mut left = shards.to_vec();
@@ -77,13 +77,14 @@ impl ShardReads {
         let mut failed = self.avoided.lock();
         failed.retain(|_, until| *until > Instant::now());
         let node = &self.cluster.node;
-        let is_away = |core: &u64| {
-            node.is_avoided(*core) || node.report_of(*core).is_none_or(|report| report.is_stopping)
+        let is_unfit = |core: &u64| {
+            node.is_avoided(*core)
+                || node.peer_report(*core).is_none_or(|report| report.is_stopping)
         };
         self.cluster
             .other_cores()
             .into_iter()
-            .filter(is_away)
+            .filter(is_unfit)
             .chain(failed.keys().copied())
             .collect()
     }
@@ -155,8 +156,9 @@ impl OtherNodes for ShardReads {
         running.filter_map(|core| self.cluster.round_trip(core)).max()
     }
 
-    /// The leaderships are spread evenly and seldom move, so the caches of a core hold only a part
-    /// of its shards.
+    /// Sends the request to each other core that is not avoided, for the shards that it leads, and
+    /// returns the responses that arrive in time. The leaderships are spread evenly and seldom
+    /// move, so the caches of a core hold only a part of its shards.
     async fn share(&self, request: Bytes) -> Vec<NodeResponse> {
         let cluster = &self.cluster;
         let avoided = self.avoided();

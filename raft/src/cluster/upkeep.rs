@@ -12,7 +12,7 @@ use crate::cluster::linked_core::check_membership;
 use crate::cluster::membership_error::MembershipError;
 use crate::node::raft_node::RaftNode;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Keeps the core's entry in the membership up to date, and finds cores that have moved. Returns
 /// when this core is no member any more, or has to start again.
@@ -22,7 +22,7 @@ pub async fn maintain_membership(cluster: &Cluster) -> MembershipError {
         loop {
             announce(cluster).await;
             look_for_moved_cores(node).await;
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_EVERY).await;
         }
     });
     let check = |membership: &Membership| check_membership(node.id, &node.options, membership);
@@ -46,15 +46,14 @@ async fn announce(cluster: &Cluster) {
     }
 }
 
-/// Asks the configured addresses while cores are missing. If all cores have moved at once, no other
-/// address is right.
+/// Looks for cores at the configured addresses while some do not respond. If all cores have moved
+/// at once, no address in the membership is right.
 async fn look_for_moved_cores(node: &RaftNode) {
     let membership = node.membership();
-    let Some(links) =
-        node.links.as_ref().filter(|_| membership.staying().any(|(id, _)| !node.is_up(id)))
-    else {
+    let Some(links) = &node.links else { return };
+    if membership.staying().all(|(id, _)| node.is_up(id)) {
         return;
-    };
+    }
     for address in &node.options.peers {
         let is_known =
             membership.cores.iter().any(|(id, core)| core.address == *address && node.is_up(*id));

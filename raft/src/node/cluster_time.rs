@@ -18,12 +18,12 @@ impl RaftNode {
         let others = reports.iter().map(|report| report.clock_near(now_ms));
         let clocks = others.chain([self.clock.own_ms()]).collect();
         let agreed_ms = median_of_agreeing(clocks, self.quorum(), now_ms);
+        let mut time_ms = agreed_ms;
         // A core that has just started has no earlier agreement to go on from, but another one may.
-        let inherited_ms = || {
-            let of_others = reports.iter().find_map(PeerReport::cluster_ms_now);
-            of_others.filter(|_| !self.clock.is_set())
-        };
-        if let Some(time_ms) = agreed_ms.or_else(inherited_ms) {
+        if time_ms.is_none() && !self.clock.is_set() {
+            time_ms = reports.iter().find_map(PeerReport::cluster_ms_now);
+        }
+        if let Some(time_ms) = time_ms {
             self.clock.set(Some(time_ms));
         }
         agreed_ms.is_some()
@@ -40,17 +40,18 @@ impl RaftNode {
         let clock_ms = if core == self.id {
             self.clock.own_ms()
         } else {
-            self.report_of(core)?.clock_near(now_ms)
+            self.peer_report(core)?.clock_near(now_ms)
         };
         Some(clock_ms.saturating_sub(now_ms))
     }
 }
 
-/// The median of the clocks, if a quorum of them agree. It lies among those that do. `present_ms`,
-/// the cluster time so far, decides between the two middle ones of an even number.
+/// The median of the clocks, or `None` unless a quorum of them agree. It lies among the agreeing
+/// clocks. `present_ms`, the cluster time so far, decides between the two middle ones of an even
+/// number.
 fn median_of_agreeing(mut clocks: Vec<i64>, quorum: usize, present_ms: i64) -> Option<i64> {
     clocks.sort_unstable();
-    let agree = |some: &[i64]| some[0].abs_diff(some[quorum - 1]) <= MAX_CLOCK_OFFSET_MS;
+    let agree = |window: &[i64]| window[0].abs_diff(window[quorum - 1]) <= MAX_CLOCK_OFFSET_MS;
     if !clocks.windows(quorum).any(agree) {
         return None;
     }

@@ -8,15 +8,18 @@ use crate::node::raft_node::RaftNode;
 pub struct CoreCondition {
     /// How far the core's clock is ahead of the cluster time.
     pub clock_offset_ms: i64,
-    /// It is `None` for a core of release 0.1.0.
+    /// The core's recent disk, CPU and network latencies. A core of release 0.1.0 reports none, and
+    /// neither does a core that is alone.
     pub latencies: Option<Latencies>,
     pub slow_cause: SlowCause,
-    /// Whether its data folder has gone back in time, and is not yet copied again.
+    /// Whether the core's data folder has gone back in time, and its replicas are not yet copied
+    /// again.
     pub is_reverted: bool,
 }
 
 impl RaftNode {
-    /// Returns `None` unless the core is this one, or answers heartbeats.
+    /// The health of a core according to the heartbeats. It is `None` unless the core is this one,
+    /// or responds to heartbeats.
     pub(crate) fn condition_of(&self, core: u64) -> Option<CoreCondition> {
         let clock_offset_ms = self.clock_offset_ms(core)?;
         if core == self.id {
@@ -28,7 +31,7 @@ impl RaftNode {
                 is_reverted: self.progress.is_reverted(),
             });
         }
-        let report = self.report_of(core)?;
+        let report = self.peer_report(core)?;
         Some(CoreCondition {
             clock_offset_ms,
             latencies: report.latencies,

@@ -14,7 +14,7 @@ use tributary_runtime::DAY_MS;
 
 const CLOCK_FILE: &str = "CLOCK";
 const MAX_RATE: i64 = 2;
-/// The file is written whenever the clock has changed by this much.
+/// The change of the clock, in milliseconds, after which its file is written again.
 const SAVE_EVERY_MS: u64 = 10 * 60_000;
 /// A clock that has been more than a day ahead of the cluster time for this long is set back. It
 /// would not protect from the next jump otherwise.
@@ -28,10 +28,12 @@ pub(crate) struct DeletionClock {
 }
 
 struct Reading {
-    /// The latest time that is trusted, and when it was last advanced.
+    /// The latest time that is trusted.
     trusted_ms: i64,
+    /// When `trusted_ms` was last advanced.
     at: Instant,
-    /// The least by which it has been behind the cluster time. That comes from before this process.
+    /// The least by which the trusted time has been behind the cluster time. That much lag dates
+    /// from before this process, as from a time when all cores were down.
     least_lag_ms: Option<i64>,
     far_ahead_since: Option<Instant>,
 }
@@ -43,7 +45,7 @@ struct ClockRecord {
 tributary_access::stored_struct!(ClockRecord { deletion_ms });
 
 impl DeletionClock {
-    /// A damaged file counts as missing.
+    /// Reads the time from the file `CLOCK`. A damaged file counts as missing.
     pub(crate) async fn load(&self, disk: &dyn Disk) -> tributary_disk::Result<()> {
         let stored = disk.read(CLOCK_FILE).await?;
         if let Some(ClockRecord { deletion_ms }) = stored.and_then(|stored| Stored::decode(&stored))
@@ -65,7 +67,7 @@ impl DeletionClock {
         Ok(())
     }
 
-    /// It is `None` until the clock has got its first time.
+    /// The latest time that the clock trusts, or `None` until it has got its first time.
     pub(crate) fn trusted_ms(&self) -> Option<i64> {
         self.reading.lock().as_ref().map(|reading| reading.trusted_ms)
     }
@@ -74,7 +76,10 @@ impl DeletionClock {
     pub(crate) fn trust(&self, time_ms: i64) {
         match &mut *self.reading.lock() {
             Some(reading) if reading.trusted_ms >= time_ms => {}
-            Some(reading) => (reading.trusted_ms, reading.at) = (time_ms, Instant::now()),
+            Some(reading) => {
+                reading.trusted_ms = time_ms;
+                reading.at = Instant::now();
+            }
             none => *none = Some(Reading::new(time_ms)),
         }
     }
@@ -102,13 +107,15 @@ impl DeletionClock {
         Some(cluster_ms.min(reading.trusted_ms))
     }
 
-    /// The cluster time, less a jump ahead by more than a day that this process has seen.
+    /// The cluster time, without any forward jump of more than a day that this process has seen.
     pub(crate) fn without_jump(&self, cluster_ms: i64) -> i64 {
-        let steady_ms = self.reading.lock().as_ref().and_then(|reading| {
-            let since_ms = reading.least_lag_ms? + reading.at.elapsed().as_millis() as i64;
-            Some(reading.trusted_ms.saturating_add(since_ms))
-        });
-        steady_ms.filter(|ms| cluster_ms.saturating_sub(*ms) > DAY_MS).unwrap_or(cluster_ms)
+        let reading = self.reading.lock();
+        let Some(Reading { trusted_ms, at, least_lag_ms: Some(least_lag_ms), .. }) = *reading
+        else {
+            return cluster_ms;
+        };
+        let steady_ms = trusted_ms.saturating_add(least_lag_ms + at.elapsed().as_millis() as i64);
+        if cluster_ms.saturating_sub(steady_ms) > DAY_MS { steady_ms } else { cluster_ms }
     }
 }
 

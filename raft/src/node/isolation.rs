@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Losing contact again within this time is a relapse, which counts until this long after it ends.
+/// How long an isolation is remembered. Losing contact again within this time is a relapse, which
+/// counts until this long after it ends.
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -56,6 +57,6 @@ mod tests {
     #[test]
     fn moments_of_contact_do_not_end_a_recurring_isolation() {
         let is_isolated = |second| second < 300 && second % 100 != 50;
-        assert_eq!(recurring_seconds(is_isolated), Vec::from_iter(51..359));
+        assert_eq!(recurring_seconds(is_isolated), (51..359).collect::<Vec<_>>());
     }
 }

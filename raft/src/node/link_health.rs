@@ -7,11 +7,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tributary_link::PacketCounts;
 
-/// A link is unreliable while it has had this many interruptions within `MEMORY`.
+/// The number of interruptions within `MEMORY` from which a link counts as unreliable.
 const MAX_INTERRUPTIONS: usize = 3;
 /// How long interruptions and heavy loss count against a link, so that its route does not flap.
 const MEMORY: Duration = Duration::from_secs(60);
-/// The loss is judged after each this many packets. The heartbeats send them in about ten seconds.
+/// The number of sent packets over which the loss rate is measured. The heartbeats send that many
+/// in about ten seconds.
 const SAMPLE_PACKETS: u64 = 100;
 const HEAVY_LOSS_PERCENT: u64 = 15;
 
@@ -20,12 +21,14 @@ pub(super) struct LinkHealth {
     is_silent: bool,
     /// When the latest interruptions began.
     interruptions: VecDeque<Instant>,
-    /// The connection's totals at the last look, and what has been added since the last judgement.
+    /// The connection's packet counts at the last call of `observe`.
     totals: PacketCounts,
+    /// The packets since the loss rate was last measured.
     sample: PacketCounts,
-    /// Whether the last sample has shown heavy loss. One may come from a short interruption.
+    /// Whether the last sample has shown heavy loss. A single such sample may come from a short
+    /// interruption.
     was_sample_lossy: bool,
-    /// When two samples in a row have last shown it.
+    /// When two samples in a row have last shown heavy loss.
     lossy_at: Option<Instant>,
 }
 
@@ -46,7 +49,8 @@ impl LinkHealth {
         self.answered = now;
     }
 
-    /// Judges the link anew. `totals` are those of its connection, if it has one.
+    /// Updates whether the link is silent, interrupted or lossy. `totals` are the packet counts of
+    /// its connection, if it has one.
     pub(super) fn observe(
         &mut self,
         now: Instant,
@@ -63,8 +67,8 @@ impl LinkHealth {
 
         let totals = totals.unwrap_or_default();
         // A new connection begins with zero.
-        let before = Some(self.totals).filter(|before| before.sent <= totals.sent);
-        let before = before.unwrap_or_default();
+        let before =
+            if self.totals.sent <= totals.sent { self.totals } else { PacketCounts::default() };
         self.totals = totals;
         self.sample.sent += totals.sent - before.sent;
         self.sample.lost += totals.lost.saturating_sub(before.lost);
@@ -129,7 +133,7 @@ mod tests {
     fn a_link_that_keeps_being_interrupted_is_avoided_in_between_too() {
         let answers = |second| !(10..40).contains(&second) || second % 10 >= 2;
         let bad = bad_seconds(answers, |_| PacketCounts::default());
-        assert_eq!(bad, Vec::from_iter([11, 21].into_iter().chain(31..71)));
+        assert_eq!(bad, [11, 21].into_iter().chain(31..71).collect::<Vec<_>>());
     }
 
     #[test]
@@ -137,6 +141,6 @@ mod tests {
         let light = |second| PacketCounts { sent: 20 * second, lost: second };
         assert_eq!(bad_seconds(|_| true, light), [0; 0]);
         let heavy = |second: u64| PacketCounts { sent: 20 * second, lost: 5 * second.min(10) };
-        assert_eq!(bad_seconds(|_| true, heavy), Vec::from_iter(10..70));
+        assert_eq!(bad_seconds(|_| true, heavy), (10..70).collect::<Vec<_>>());
     }
 }

@@ -2,8 +2,8 @@
 //! openraft.
 //!
 //! The heartbeats also show gray failures: `link_health` finds a bad link, `slowness` a slow core,
-//! `cluster_time` and `deletion_clock` a wrong clock, and `progress` a data folder that has gone
-//! back in time.
+//! `cluster_time` and `deletion_clock` a wrong clock, and `progress` and `revert_detection` a data
+//! folder that has gone back in time.
 
 mod cluster_time;
 pub(crate) mod core_condition;
@@ -18,4 +18,5 @@ pub(crate) mod peer_report;
 mod progress;
 pub(crate) mod raft_node;
 pub(crate) mod restore_file;
+mod revert_detection;
 pub(crate) mod slowness;

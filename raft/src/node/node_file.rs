@@ -23,7 +23,7 @@ pub(crate) struct NodeFile {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeRecord {
     pub(crate) id: u64,
-    /// `None` until the core belongs to a cluster.
+    /// The latest saved membership, or `None` until the core belongs to a cluster.
     pub(crate) membership: Option<Membership>,
     /// Whether the core bootstraps its cluster, and still has to create the first, empty replicas.
     /// It must never do that again, since it would forget its votes.
@@ -36,7 +36,8 @@ pub(crate) struct NodeRecord {
 tributary_access::stored_struct!(NodeRecord { id, membership, lacks_first_replicas, former_peers });
 
 impl NodeFile {
-    /// `record` must be what the file holds, unless an `update` follows.
+    /// Wraps the file without reading or writing it. `record` must be what the file holds, unless
+    /// an `update` follows.
     pub(crate) fn new(disk: Arc<dyn Disk>, record: NodeRecord) -> Arc<Self> {
         Arc::new(NodeFile {
             disk,

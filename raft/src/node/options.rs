@@ -16,18 +16,19 @@ pub struct CoreOptions {
     pub admin_address: String,
     /// The hash of the core's public key, in hexadecimal digits.
     pub key: String,
-    /// The URL to which this core uploads backups, or nothing.
+    /// The URL to which this core uploads backups. It is empty if there is none.
     pub backup_url: String,
     /// Whether a core without a saved membership bootstraps a cluster. Otherwise it joins that of
     /// its `peers`.
     pub bootstraps: bool,
     /// Addresses at which the core looks for its cluster, beside those in its saved membership.
     pub peers: Vec<String>,
-    /// The number of shards and the settings of a new cluster. An existing cluster keeps its own.
+    /// The number of shards of a new cluster. An existing cluster keeps its own.
     pub shards: u16,
+    /// The settings of a new cluster. An existing cluster keeps its own.
     pub settings: Settings,
     pub levels: Levels,
-    /// Gets each version of the tenant registry.
+    /// The access control of this core, which is offered each version of the tenant registry.
     pub access: Arc<Access>,
     /// The number of entries of each log that are kept although a checkpoint contains them, and
     /// no member is known to lack them.

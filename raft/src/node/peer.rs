@@ -21,8 +21,8 @@ use crate::node::peer_report::PeerReport;
 /// How long a core may take for a query or an export. QUIC notices much earlier that a core is
 /// gone.
 const BULK_TIMEOUT: Duration = Duration::from_secs(3600);
-/// A link is reported as faulty after this time. Requests are also relayed for a moment when a core
-/// stops or starts, since the others do not all notice that at once.
+/// How long a link has to be bad before it is reported as faulty. Requests are also relayed for a
+/// moment when a core stops or starts, since the others do not all notice that at once.
 const REPORT_FAULT_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct Peer {
@@ -32,9 +32,9 @@ pub(crate) struct Peer {
     /// When this process has learnt of the core.
     known_since: Instant,
     report: Mutex<Option<PeerReport>>,
-    /// The longest time between two reports since this was last taken.
+    /// The longest time between two reports since `take_longest_gap` was last called.
     longest_gap: Mutex<Duration>,
-    /// The cores to which this one can relay, each with the round trip in microseconds.
+    /// The cores to which this peer can relay, each with the round trip in microseconds.
     good_links: Mutex<BTreeMap<u64, u64>>,
     direct: Mutex<LinkHealth>,
     relay: Mutex<Weak<Peer>>,
@@ -124,7 +124,8 @@ impl Peer {
         }
     }
 
-    /// `own_id` is that of this core.
+    /// Records the peer's response to a heartbeat that was sent at `asked_at`. `own_id` is the id
+    /// of the local core.
     pub(crate) fn note_answer(&self, answer: &HeartbeatResponse, asked_at: Instant, own_id: u64) {
         let mut longest_gap = self.longest_gap.lock();
         *longest_gap = self.silence().max(*longest_gap);
@@ -154,7 +155,8 @@ impl Peer {
 
 /// The choice between the direct link and a relay.
 impl Peer {
-    /// Judges the direct link, and chooses the way for later requests among `peers`.
+    /// Updates the health of the direct link, and chooses a relay among `peers` for later requests
+    /// if that link is bad.
     pub(crate) fn choose_route(&self, max_silence: Duration, peers: &[Arc<Peer>]) {
         let totals = self.route.lock().links[Traffic::Control as usize].packet_counts();
         let mut direct = self.direct.lock();
@@ -204,14 +206,16 @@ impl Peer {
 
     /// The round trip of the direct link, if that is good enough to relay the requests of others.
     pub(crate) fn good_round_trip(&self) -> Option<Duration> {
-        self.direct_round_trip().filter(|_| self.has_good_link())
+        let round_trip = self.direct_round_trip()?;
+        self.has_good_link().then_some(round_trip)
     }
 
     fn direct_round_trip(&self) -> Option<Duration> {
         self.route.lock().links[Traffic::Control as usize].round_trip()
     }
 
-    /// The round trip to another core with this one as the relay, if it can be that.
+    /// The round trip to `core` with this peer as the relay, or `None` if it cannot relay to that
+    /// core.
     fn round_trip_to(&self, core: u64) -> Option<Duration> {
         let onward = Duration::from_micros(*self.good_links.lock().get(&core)?);
         Some(self.direct_round_trip()?.saturating_add(onward))
@@ -236,7 +240,7 @@ impl Peer {
 }
 
 impl Traffic {
-    /// The kind with the number that a `Relay` has.
+    /// Decodes the field `traffic` of a `Relay` request.
     pub(crate) fn from_number(number: u32) -> Option<Self> {
         [Traffic::Control, Traffic::Entries, Traffic::Bulk].get(number as usize).copied()
     }

@@ -7,28 +7,24 @@
 //! votes and entries. Its replicas are then **stale**: they take no part in Raft until they are
 //! copied again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::error;
 use tributary_access::stored::Stored;
 use tributary_disk::Disk;
-use tributary_metadata::{RaftGroupId, is_quorum};
+use tributary_metadata::RaftGroupId;
 use tributary_proto::Timeline;
 
-use crate::node::raft_node::RaftNode;
-
 const PROGRESS_FILE: &str = "PROGRESS";
-/// How long the metrics show a revert at least. Small replicas are copied between two scrapes.
+/// The least time for which the metrics show a revert. Small replicas are copied between two
+/// scrapes.
 const REPORT_FOR: Duration = Duration::from_secs(60);
-/// For so many election timeouts, a core that has started waits to hear from all others before it
-/// takes part in an election. The one that is missing may be the only witness of a revert.
-const WITNESS_TIMEOUTS: u32 = 3;
 
+/// This core's progress mark, the marks that it has seen of others, and its stale replicas.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// When this process has begun to send heartbeats.
@@ -39,12 +35,13 @@ pub(crate) struct Progress {
 }
 
 #[derive(Clone, Default)]
-struct ProgressRecord {
+pub(super) struct ProgressRecord {
     /// This core's mark. A higher one is told to others only once it is saved.
     mark: u64,
     /// The highest mark of each other core.
     seen: BTreeMap<u64, u64>,
-    /// The Raft groups with stale replicas, each with its timeline then. A rebuild ends that state.
+    /// The Raft groups with stale replicas, each with the timeline in which it became stale. A
+    /// rebuild ends that state.
     stale: BTreeMap<u32, Timeline>,
     /// The version of the membership of the core that has last noticed a revert of this one.
     witness_version: u64,
@@ -53,7 +50,8 @@ struct ProgressRecord {
 tributary_access::stored_struct!(ProgressRecord { mark, seen, stale, witness_version });
 
 impl Progress {
-    /// A damaged file counts as missing, so that the replicas are copied.
+    /// Reads the file `PROGRESS`. A damaged file counts as missing, so that the replicas are
+    /// copied.
     pub(crate) async fn load(&self, disk: &dyn Disk) -> tributary_disk::Result<()> {
         let stored = disk.read(PROGRESS_FILE).await?;
         self.record
@@ -61,7 +59,7 @@ impl Progress {
         Ok(())
     }
 
-    /// Raises the mark, and saves it with those of `cores`.
+    /// Raises this core's mark, and saves it together with the marks that it has seen of `cores`.
     pub(crate) async fn advance(
         &self,
         disk: &dyn Disk,
@@ -79,11 +77,12 @@ impl Progress {
         self.record.borrow().mark
     }
 
-    pub(crate) fn seen_of(&self, core: u64) -> u64 {
+    /// The highest mark that this core has seen of another one, or zero.
+    pub(crate) fn seen_mark(&self, core: u64) -> u64 {
         self.record.borrow().seen.get(&core).copied().unwrap_or(0)
     }
 
-    pub(crate) fn note_mark_of(&self, core: u64, mark: u64) {
+    pub(crate) fn note_mark(&self, core: u64, mark: u64) {
         self.change_quietly(|record| {
             let seen = record.seen.entry(core).or_default();
             *seen = mark.max(*seen);
@@ -113,74 +112,38 @@ impl Progress {
         self.record.send_if_modified(|record| record.stale.remove(&group.0).is_some());
     }
 
-    /// Only a change of `stale` has to wake the runners of the replicas.
+    /// Records that a witness has seen the higher `mark` of this core, so that the replicas of the
+    /// Raft groups in `stale` have gone back in time.
+    pub(super) fn note_revert(
+        &self,
+        mark: u64,
+        witness_version: u64,
+        stale: BTreeMap<u32, Timeline>,
+    ) {
+        *self.noticed_at.lock() = Some(Instant::now());
+        self.record.send_modify(|record| {
+            record.mark = mark;
+            record.witness_version = witness_version;
+            record.stale = stale;
+        });
+    }
+
+    /// The membership version of the core that has last noticed a revert of this one.
+    pub(super) fn witness_version(&self) -> u64 {
+        self.record.borrow().witness_version
+    }
+
+    /// A receiver that is woken whenever the set of stale replicas changes.
+    pub(super) fn subscribe(&self) -> watch::Receiver<ProgressRecord> {
+        self.record.subscribe()
+    }
+
+    /// Changes the record without waking its subscribers. Only a change of `stale` has to wake the
+    /// runners of the replicas.
     fn change_quietly(&self, change: impl FnOnce(&mut ProgressRecord)) {
         self.record.send_if_modified(|record| {
             change(record);
             false
         });
-    }
-}
-
-impl RaftNode {
-    /// Compares this core's mark with the highest one that `witness` has seen of it.
-    pub(crate) fn check_own_mark(&self, witness: u64, seen: u64, witness_version: u64) {
-        if seen <= self.progress.mark() {
-            return;
-        }
-        let topology = self.topology();
-        let membership = &topology.membership;
-        error!(
-            witness = membership.name(witness),
-            "this core's data folder has gone back in time, as after the revert of a disk snapshot: its replicas do not vote until they are copied again"
-        );
-        *self.progress.noticed_at.lock() = Some(Instant::now());
-        let stale = topology.voters.keys().map(|id| (id.0, membership.timeline_of(id.number())));
-        self.progress.record.send_modify(|record| {
-            record.mark = seen;
-            record.witness_version = witness_version;
-            record.stale = stale.collect();
-        });
-    }
-
-    /// Whether the other cores have had their chance to say that this one was reverted.
-    pub(crate) fn has_heard_witnesses(&self) -> bool {
-        let waited = self.progress.asking_since.get().map(Instant::elapsed);
-        self.peers().iter().all(|peer| peer.report().is_some())
-            || waited >= Some(WITNESS_TIMEOUTS * self.election_timeout())
-    }
-
-    /// Whether a stale replica has to wait for a copy. The membership may have gone back in time
-    /// too, so only a current one can show that there is no leader to copy from.
-    pub(crate) fn needs_copy_after_revert(&self, group: RaftGroupId) -> bool {
-        self.membership().version < self.progress.record.borrow().witness_version
-            || !self.has_heard_witnesses()
-            || self.has_unreverted_quorum(group)
-    }
-
-    pub(crate) fn is_stale(&self, group: RaftGroupId) -> bool {
-        let stale_in = self.progress.stale_in(group);
-        stale_in.is_some_and(|timeline| timeline == self.membership().timeline_of(group.number()))
-    }
-
-    pub(crate) async fn await_stale(&self, group: RaftGroupId) {
-        let mut changes = self.progress.record.subscribe();
-        while !self.is_stale(group) {
-            changes.changed().await.expect("the sender is in `self`");
-        }
-    }
-
-    /// Whether the cores that were not reverted could elect a leader to copy from. They cannot if
-    /// the disks of the whole cluster were reverted together.
-    fn has_unreverted_quorum(&self, group: RaftGroupId) -> bool {
-        let is_reverted =
-            |core| core == self.id || self.report_of(core).is_some_and(|report| report.is_reverted);
-        let has_quorum = |voters: &BTreeSet<u64>| is_quorum(voters, |core| !is_reverted(core));
-        let by_ring = has_quorum(&self.topology().voters[&group].iter().copied().collect());
-        let state = self.state();
-        let Some(placement) = state.placements.get(&group) else { return by_ring };
-        // The placements have gone back in time with the cluster metadata, perhaps to when the
-        // cluster had fewer cores. The ring has not, since heartbeats bring the membership.
-        has_quorum(&placement.voters) || (by_ring && self.is_stale(RaftGroupId::METADATA))
     }
 }

@@ -27,12 +27,14 @@ use crate::node::progress::Progress;
 use crate::node::slowness::Slowness;
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// A heartbeat and its response wait for a processor about this many times.
+/// About how many times a heartbeat and its response wait for a processor. The election timeout
+/// allows for that many waits.
 const WAITS_PER_HEARTBEAT: u32 = 10;
 /// How long the longest wait for a processor is remembered. The load comes in bursts, once in each
 /// window.
 const LAG_MEMORY: Duration = Duration::from_secs(20);
-/// A longer wait means that the process was paused, which says nothing about its load.
+/// The longest wait for a processor that counts as load. A longer one means that the process was
+/// paused.
 const MAX_LAG: Duration = Duration::from_secs(2);
 
 pub struct RaftNode {
@@ -41,9 +43,9 @@ pub struct RaftNode {
     /// The tenant registry as the local replica of the cluster metadata has it.
     pub(crate) access: Arc<Access>,
     pub(crate) options: CoreOptions,
-    /// `None` for a store that belongs to no cluster, as in benchmarks.
+    /// The file `NODE`. It is `None` for a store that belongs to no cluster, as in benchmarks.
     pub(crate) file: Option<Arc<NodeFile>>,
-    /// `None` if no other node can reach this one.
+    /// The settings for links to other cores. It is `None` if no other node can reach this one.
     pub(crate) links: Option<CoreLinks>,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) deletion_clock: DeletionClock,
@@ -138,8 +140,8 @@ impl RaftNode {
             .then(|| self.state().backup.of(shard.0, timeline).map_or(0, |backup| backup.entries))
     }
 
-    /// How long another core may be silent. An overloaded core allows more: it may be late itself,
-    /// and elections would add to its load.
+    /// How long another core may be silent before it counts as down. An overloaded core allows
+    /// more: it may be late itself, and elections would add to its load.
     pub(crate) fn election_timeout(&self) -> Duration {
         let (lag, _) = *self.lag.lock();
         self.membership().settings.election_timeout().max(WAITS_PER_HEARTBEAT * lag)
@@ -154,7 +156,8 @@ impl RaftNode {
         }
     }
 
-    /// Says whether the disk is nearly full. A shard takes no batches while most of its disks are.
+    /// Records whether the disk is nearly full. A shard takes no batches while most of its disks
+    /// are.
     pub(crate) fn set_low_on_space(&self, is_low: bool) {
         self.is_low_on_space.store(is_low, Ordering::Relaxed);
     }
@@ -163,7 +166,7 @@ impl RaftNode {
         if core == self.id {
             return self.is_low_on_space.load(Ordering::Relaxed);
         }
-        self.report_of(core).is_some_and(|report| report.is_low_on_space)
+        self.peer_report(core).is_some_and(|report| report.is_low_on_space)
     }
 
     pub(crate) fn begin_to_stop(&self) {
@@ -242,14 +245,14 @@ impl RaftNode {
     }
 
     /// Returns another core's latest report, if it has responded within the election timeout.
-    pub(crate) fn report_of(&self, core: u64) -> Option<PeerReport> {
+    pub(crate) fn peer_report(&self, core: u64) -> Option<PeerReport> {
         let report = self.peer(core).ok()?.report()?;
         (report.at.elapsed() < self.election_timeout()).then_some(report)
     }
 
     /// Whether a core is this one, or answers heartbeats.
     pub(crate) fn is_up(&self, core: u64) -> bool {
-        core == self.id || self.report_of(core).is_some()
+        core == self.id || self.peer_report(core).is_some()
     }
 
     /// Tries another address for a core that does not respond at the known one.
@@ -263,11 +266,11 @@ impl RaftNode {
 
     /// The latest reports of the other cores that answer.
     pub(crate) fn reports(&self) -> Vec<PeerReport> {
-        self.peers().iter().filter_map(|peer| self.report_of(peer.id)).collect()
+        self.peers().iter().filter_map(|peer| self.peer_report(peer.id)).collect()
     }
 
-    /// The number of cores that are more than half of all. A core that is being replaced does not
-    /// count.
+    /// The number of cores that make a quorum of the whole cluster. A core that is being replaced
+    /// does not count.
     pub(crate) fn quorum(&self) -> usize {
         let membership = self.membership();
         membership.cores.keys().filter(|core| !membership.is_lost(**core)).count() / 2 + 1
@@ -288,7 +291,8 @@ impl RaftNode {
         self.holds_for_most_cores(Peer::has_unreliable_link) || self.isolation.lock().is_recurring()
     }
 
-    /// Has to follow each new judgement of a direct link.
+    /// Records whether this core lacks good links to most others. It has to be called after each
+    /// update of a direct link's health.
     pub(crate) fn observe_isolation(&self) {
         let is_isolated = self.holds_for_most_cores(|peer| !peer.has_good_link());
         self.isolation.lock().observe(Instant::now(), is_isolated);

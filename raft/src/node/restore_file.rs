@@ -6,12 +6,15 @@ use tributary_metadata::RestoredState;
 
 pub(crate) const RESTORE_FILE: &str = "RESTORE";
 
-/// Returns `None` unless the data folder was prepared for a restore.
+/// Reads the state with which a restored cluster begins. Returns `None` unless the data folder was
+/// prepared for a restore.
 pub(crate) async fn read_restore_file(
     files: &dyn Files,
 ) -> tributary_disk::Result<Option<RestoredState>> {
     let Some(stored) = files.read(RESTORE_FILE).await? else { return Ok(None) };
-    let reason = "it is damaged: restore into an empty folder";
-    let damaged = || DiskError::new(ErrorKind::Corrupt, RESTORE_FILE, "read", reason);
-    RestoredState::decode(&stored).map(Some).ok_or_else(damaged)
+    let state = RestoredState::decode(&stored).ok_or_else(|| {
+        let reason = "it is damaged: restore into an empty folder";
+        DiskError::new(ErrorKind::Corrupt, RESTORE_FILE, "read", reason)
+    })?;
+    Ok(Some(state))
 }

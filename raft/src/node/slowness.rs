@@ -8,16 +8,19 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tributary_proto::link::{Latencies, SlowCause};
 
-/// A wait counts as slow from this length on, and if it is `RATIO` times that of the others.
+/// The shortest wait for the disk that can count as slow.
 const MIN_DISK_WAIT: Duration = Duration::from_millis(500);
+/// The shortest wait for a processor or the network that can count as slow.
 const MIN_OTHER_WAIT: Duration = Duration::from_millis(250);
+/// A wait counts as slow only if it is more than this many times that of the other cores.
 const RATIO: u64 = 5;
-/// The number of samples of which the median counts. There is one in each second.
+/// The number of latest samples whose median is a core's latency. There is one sample each second.
 const SAMPLES: usize = 9;
-/// How long a core has to seem slow. The medians of the others follow a common cause within this
-/// time, and its own forget a single stall.
+/// How long a core has to seem slow before it counts as slow. The medians of the others follow a
+/// common cause within this time, and its own medians forget a single stall.
 const CONFIRMATION: Duration = Duration::from_secs(8);
-/// How long a slow core has to seem fast.
+/// How long a slow core has to seem fast before it counts as recovered. Each relapse doubles that,
+/// up to `MAX_PROBATION`.
 const MIN_PROBATION: Duration = Duration::from_secs(30);
 const MAX_PROBATION: Duration = Duration::from_secs(16 * 60);
 
@@ -35,7 +38,7 @@ pub(crate) struct Slowness {
 
 /// The longest waits of one second.
 pub(crate) struct Waits {
-    /// It is `None` if nothing was written.
+    /// The longest write to the log, or `None` if nothing was written.
     pub(crate) disk: Option<Duration>,
     pub(crate) cpu: Duration,
     pub(crate) network: Duration,
@@ -95,7 +98,8 @@ impl Slowness {
         }
     }
 
-    /// The processor comes first, since a lack of it lengthens the other waits too.
+    /// Finds the resource in which this core is much slower than a quorum of the others. The
+    /// processor is checked first, since a lack of it lengthens the other waits too.
     fn compare(&self, others: &[Latencies], quorum: usize) -> SlowCause {
         let own = self.latencies();
         let is_slow = |wait_us: fn(&Latencies) -> u64, least: Duration| {
@@ -104,11 +108,11 @@ impl Slowness {
             Duration::from_micros(wait_us(&own)) >= least
                 && others.iter().filter(is_faster).count() >= quorum
         };
-        if is_slow(|all| all.cpu_us, MIN_OTHER_WAIT) {
+        if is_slow(|latencies| latencies.cpu_us, MIN_OTHER_WAIT) {
             SlowCause::Cpu
-        } else if is_slow(|all| all.disk_us, MIN_DISK_WAIT) {
+        } else if is_slow(|latencies| latencies.disk_us, MIN_DISK_WAIT) {
             SlowCause::Disk
-        } else if is_slow(|all| all.network_us, MIN_OTHER_WAIT) {
+        } else if is_slow(|latencies| latencies.network_us, MIN_OTHER_WAIT) {
             SlowCause::Network
         } else {
             SlowCause::None
@@ -138,7 +142,7 @@ mod tests {
     fn changes(is_slow: impl Fn(u64) -> bool, others_ms: &[u64]) -> Vec<u64> {
         let began = Instant::now();
         let latencies = |ms: &u64| Latencies { disk_us: ms * 1000, ..Latencies::default() };
-        let others = Vec::from_iter(others_ms.iter().map(latencies));
+        let others: Vec<_> = others_ms.iter().map(latencies).collect();
         let mut slowness = Slowness::default();
         let changes = |second: &u64| {
             let before = slowness.cause();

@@ -22,9 +22,10 @@ pub struct AppliedLog {
 }
 
 impl RaftGroups {
-    /// Returns `None` unless this core has a caught-up replica of the shard.
+    /// The applied entries of a shard's local replica. It is `None` unless this core has a
+    /// caught-up replica of the shard.
     pub fn applied_log(&self, shard: ShardId) -> Option<AppliedLog> {
-        let group = self.of(shard);
+        let group = self.for_shard(shard);
         let leads = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
         let instance = group.running()?;
         if !group.is_current() {

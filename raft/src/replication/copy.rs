@@ -30,9 +30,9 @@ use tributary_wal::streams::MetadataKey;
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
-use crate::adapter::metadata_replica::position_of;
+use crate::adapter::metadata_replica::checkpoint_position;
 use crate::adapter::network::required_vote;
-use crate::adapter::types::{MEMBERS, VOTE, encode_vote, last_of};
+use crate::adapter::types::{MEMBERS, VOTE, encode_vote, last_log_id_before};
 use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
 use crate::node::raft_node::RaftNode;
@@ -40,15 +40,15 @@ use crate::replication::copy_error::CopyError;
 use crate::replication::copy_limits::CopyLimits;
 use crate::replication::metrics::ReplicationMetrics;
 
-/// How long a file is asked for again while the other core does not respond. The copies of other
-/// shards may wait meanwhile.
+/// How long the read of a file is retried while the other core does not respond. The copies of
+/// other shards may wait meanwhile.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Replaces a local replica by a copy of the leader's. openraft must not run on the local one.
 pub(crate) struct ReplicaCopy<'a> {
     pub(crate) replica: &'a LocalReplica,
-    /// `None` if the replica is absent or damaged.
+    /// The log of the local replica, or `None` if the replica is absent or damaged.
     pub(crate) log: Option<RaftLog>,
     pub(crate) node: &'a Arc<RaftNode>,
     pub(crate) from: Arc<Peer>,
@@ -70,7 +70,7 @@ impl ReplicaCopy<'_> {
             LocalReplica::Meta(meta) => {
                 let checkpoint =
                     Checkpoint::decode(&export.content).ok_or(CopyError::DamagedCheckpoint)?;
-                let metadata = self.metadata(&export, position_of(&checkpoint))?;
+                let metadata = self.metadata(&export, checkpoint_position(&checkpoint))?;
                 Ok(meta.replace(checkpoint, metadata).await?)
             }
             LocalReplica::Shard(shard) => {
@@ -100,11 +100,14 @@ impl ReplicaCopy<'_> {
             return Err(CopyError::EarlierTimeline);
         }
         if let Some(log) = &self.log {
-            if last_of(position) < log.last() {
+            if last_log_id_before(position) < log.last() {
                 return Err(CopyError::FewerEntries);
             }
-            let own = log.vote()?;
-            vote = own.filter(|own| *own > vote).unwrap_or(vote);
+            if let Some(own) = log.vote()?
+                && own > vote
+            {
+                vote = own;
+            }
         }
         Ok(vec![(VOTE, encode_vote(&vote)), (MEMBERS, export.members.clone())])
     }
@@ -131,8 +134,8 @@ impl ReplicaCopy<'_> {
 
     /// Returns the function by which the store reads the files of an export.
     fn file_reader(&self, export: String, part: &Part) -> ReadExported {
-        let sizes =
-            BTreeMap::from_iter(part.files.iter().map(|file| (file.name.clone(), file.bytes)));
+        let sizes: BTreeMap<_, _> =
+            part.files.iter().map(|file| (file.name.clone(), file.bytes)).collect();
         let limits = self.limits.clone();
         let shard = self.replica.id().0;
         let from = self.from.clone();
@@ -165,7 +168,7 @@ impl ReplicaCopy<'_> {
     }
 }
 
-/// Reads a file of an export. A link that breaks for a while does no harm.
+/// Reads a file of an export from another core. It retries for `FILE_TIMEOUT` if the link breaks.
 async fn read_file(
     from: Arc<Peer>,
     request: ReadFile,

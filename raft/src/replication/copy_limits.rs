@@ -6,10 +6,10 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tributary_runtime::{Budget, NamedBudget, Permit};
 
-/// The size of the shards that are copied at the same time. Small copies mostly wait for round
-/// trips, so many run at once.
+/// The total size in bytes of the shards that are copied at the same time. Small copies mostly wait
+/// for round trips, so many run at once.
 const BUDGET_BYTES: u64 = 64 << 20;
-/// A smaller shard counts as this size.
+/// The least number of bytes that a copy takes from the budget, however small its shard is.
 const MIN_COPY_BYTES: u64 = 1 << 20;
 /// The number of copies that run at once however large their shards are.
 pub(super) const LARGE_COPIES: u64 = 4;
@@ -17,7 +17,7 @@ pub(super) const LARGE_COPIES: u64 = 4;
 pub(crate) struct CopyLimits {
     running_bytes: Budget,
     bytes_per_second: u64,
-    /// When the files that were requested so far have had their time.
+    /// The time from which the rate limit allows the next file to be requested.
     free_at: Mutex<Instant>,
 }
 
@@ -43,12 +43,12 @@ impl CopyLimits {
     /// Waits until a file of this size may be requested.
     pub(super) async fn admit_file(&self, bytes: u64) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-        let turn = {
+        let start_at = {
             let mut free_at = self.free_at.lock();
-            let turn = Instant::now().max(*free_at);
-            *free_at = turn + time;
-            turn
+            let start_at = Instant::now().max(*free_at);
+            *free_at = start_at + time;
+            start_at
         };
-        sleep_until(turn).await;
+        sleep_until(start_at).await;
     }
 }

@@ -17,7 +17,8 @@ use crate::error::ReplicationError;
 use crate::replication::leaderships::Leadership;
 use crate::replication::raft_group::RaftGroup;
 
-/// After a revert, a core lets all others call an election first, since they may have more entries.
+/// The number of places by which a core falls back in the order of elections after a revert. So all
+/// others call one first, since they may have more entries.
 const REVERTED_RANK: u32 = 6;
 
 impl RaftGroup {
@@ -73,7 +74,7 @@ impl RaftGroup {
     /// Whether a core has a caught-up replica, and is not about to stop.
     pub(super) fn is_healthy(&self, core: u64) -> bool {
         self.follower(core) == FollowerState::Current
-            && !self.node.report_of(core).is_some_and(|report| report.is_stopping)
+            && !self.node.peer_report(core).is_some_and(|report| report.is_stopping)
     }
 
     /// Transfers leadership to the best other voter, if this core is the leader and there is one.
@@ -82,7 +83,7 @@ impl RaftGroup {
         let in_order = self.node.preferred_leaders(self.id);
         let rank = |core| in_order.iter().take_while(|other| **other != core).count();
         let stays =
-            |voter: &u64| self.node.report_of(*voter).is_some_and(|report| !report.is_stopping);
+            |voter: &u64| self.node.peer_report(*voter).is_some_and(|report| !report.is_stopping);
         let successor = leadership
             .members
             .voter_ids()
@@ -142,9 +143,10 @@ impl RaftGroup {
             }
             is_done
         });
-        matches!(transferred.await, Ok(true))
-            .then_some(())
-            .ok_or(ReplicationError::SuccessorNotElected)
+        match transferred.await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(ReplicationError::SuccessorNotElected),
+        }
     }
 }
 

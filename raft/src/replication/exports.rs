@@ -24,7 +24,7 @@ use crate::replication::raft_group::RaftGroup;
 
 /// The beginning of the names of the exports that a process needs only while it runs.
 pub(super) const PREFIX: &str = "replica-";
-/// An export is deleted when no member has read it for this long.
+/// How long an export is kept while no member reads it.
 const UNUSED: Duration = Duration::from_secs(600);
 /// The backoff after an unused export could not be deleted.
 const RETRY_BACKOFF: Duration = Duration::from_secs(60);

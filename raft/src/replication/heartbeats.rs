@@ -20,9 +20,9 @@ use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
 use crate::replication::raft_groups::RaftGroups;
 
-/// The delay between a response and the next heartbeat. The shorter one applies if this core has
-/// won an election meanwhile.
+/// The delay between a response and the next heartbeat.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+/// The delay between a response and the next heartbeat if this core has won an election meanwhile.
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a core may be silent before that is logged.
 const LOG_AFTER: Duration = Duration::from_secs(3);
@@ -75,12 +75,13 @@ impl RaftGroups {
         let mut is_logged = false;
         let mut had_faulty_link = false;
         while self.node.peer(peer.id).is_ok() {
-            match (std::mem::replace(&mut had_faulty_link, peer.has_faulty_link()), had_faulty_link)
-            {
+            let has_faulty_link = peer.has_faulty_link();
+            match (had_faulty_link, has_faulty_link) {
                 (false, true) => warn!(core, "the link to another core is broken or loses packets"),
                 (true, false) => info!(core, "the link to the other core is no longer avoided"),
                 _ => {}
             }
+            had_faulty_link = has_faulty_link;
             match self.send_heartbeat(peer).await {
                 Err(reason) if !is_logged && peer.silence() > LOG_AFTER => {
                     warn!(core, %reason, "another core does not answer");
@@ -110,7 +111,7 @@ impl RaftGroups {
             address: self.node.options.address.clone(),
             membership_version: membership.version,
             leaderships: led.iter().map(|(_, lead)| *lead).collect(),
-            seen_mark: self.node.progress.seen_of(peer.id),
+            seen_mark: self.node.progress.seen_mark(peer.id),
             membership: if is_reverted { membership.encode() } else { Bytes::new() },
         };
         let asked_at = Instant::now();
@@ -118,13 +119,14 @@ impl RaftGroups {
         let newer = Membership::decode(&answer.membership);
         let version = newer.as_ref().map_or(membership.version, |newer| newer.version);
         self.node.check_own_mark(peer.id, answer.seen_mark, version);
-        self.node.progress.note_mark_of(peer.id, answer.mark);
+        self.node.progress.note_mark(peer.id, answer.mark);
         peer.note_answer(&answer, asked_at, self.node.id);
         self.node.agree_on_time();
         if let Some(newer) = newer {
             self.node.offer_membership(&newer);
         }
-        for ((group, lead), state) in led.into_iter().zip(Vec::from_iter(answer.followers())) {
+        let states: Vec<_> = answer.followers().collect();
+        for ((group, lead), state) in led.into_iter().zip(states) {
             group.note_follower(peer.id, &lead, state).await;
         }
         Ok(())
@@ -169,7 +171,7 @@ impl RaftGroups {
             is_cut_off: !node.reaches_half_of_cores() || node.has_unreliable_network(),
             good_links: node.peers().into_iter().filter_map(good_link).collect(),
             mark: node.progress.mark(),
-            seen_mark: node.progress.seen_of(heartbeat.node),
+            seen_mark: node.progress.seen_mark(heartbeat.node),
             is_reverted: node.progress.is_reverted(),
         })
     }

@@ -41,9 +41,9 @@ impl Leadership {
 
 /// The side of the leader.
 impl RaftGroup {
-    /// Returns `None` unless this core leads. A leader whose disk fails keeps silent, so that the
-    /// others elect a new one. If a quorum has responded lately, this also records in `activity`
-    /// that the Raft group works.
+    /// The state of this core's leadership, or `None` unless it leads. A leader whose disk has
+    /// stalled also gets `None` and so keeps silent, which makes the others elect a new one. If a
+    /// quorum has responded lately, this also records in `activity` that the Raft group works.
     pub(crate) fn leadership(&self) -> Option<Leadership> {
         let instance = self.running()?;
         let vote = instance.leading_vote()?;
@@ -92,7 +92,7 @@ impl RaftGroup {
     }
 
     /// The number of entries that all members have. For a member that has not responded to this
-    /// leader, the word of the one before counts.
+    /// leader, it uses the number that was known before, perhaps from the previous leader.
     fn replicated(&self, leadership: &Leadership) -> u64 {
         let membership = self.node.membership();
         let metrics = leadership.instance.raft.metrics();

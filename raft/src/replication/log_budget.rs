@@ -15,7 +15,8 @@ pub(crate) struct LogBudget {
 /// What the other members of a shard, or its backup, may still need of its log.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Need {
-    /// The entries from this index on, in place of a copy of so many bytes.
+    /// A member needs the entries from the index `from` on. Without them it has to copy a replica
+    /// of `copy_bytes`.
     Entries { from: u64, copy_bytes: u64 },
     /// The entries after a copy that is under way.
     AfterCopy,
@@ -32,7 +33,8 @@ impl LogBudget {
         self.available_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// `replicas` is the number of shards on this core.
+    /// Which entries a shard keeps for a need, within its share of the budget. `replicas` is the
+    /// number of shards on this core.
     pub(super) fn kept_for(&self, need: Need, replicas: u64) -> KeptEntries {
         let available_bytes = self.available_bytes.load(Ordering::Relaxed);
         // Purged entries may take as much space again, until their segments are rewritten.

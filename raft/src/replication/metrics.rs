@@ -65,9 +65,9 @@ metric_specs! {
 impl ReplicationMetrics {
     pub(crate) fn count_request(&self, kind: &'static str, bulk_bytes: u64) {
         let mut requests = self.requests.lock();
-        let of_kind = requests.entry(kind).or_default();
-        of_kind.count += 1;
-        of_kind.bulk_bytes += bulk_bytes;
+        let totals = requests.entry(kind).or_default();
+        totals.count += 1;
+        totals.bulk_bytes += bulk_bytes;
     }
 
     pub(crate) fn collect(&self, node: &RaftNode, shards: &[RaftGroup]) -> Vec<Metric> {
@@ -114,7 +114,9 @@ impl ReplicationMetrics {
         }
         for (kind, Requests { count, bulk_bytes }) in requests {
             metrics.push(REQUESTS.of(&[kind], count as f64));
-            metrics.extend((bulk_bytes > 0).then(|| REQUEST_BYTES.of(&[kind], bulk_bytes as f64)));
+            if bulk_bytes > 0 {
+                metrics.push(REQUEST_BYTES.of(&[kind], bulk_bytes as f64));
+            }
         }
         metrics
     }

@@ -32,7 +32,7 @@ impl RaftGroups {
     /// Waits until the runner has left the replica alone, which it does only while the shard is
     /// being rebuilt.
     pub async fn parked(&self, shard: ShardId) -> ParkedReplica {
-        let _lock = self.of(shard).replica_lock.clone().lock_owned().await;
+        let _lock = self.for_shard(shard).replica_lock.clone().lock_owned().await;
         ParkedReplica { replica: self.replica(shard).clone(), node: self.node.id, _lock }
     }
 }

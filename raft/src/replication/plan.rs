@@ -76,8 +76,13 @@ impl Situation<'_> {
         }
         // If no other voter can become the leader, the new one joins first and becomes the leader
         // afterwards.
-        self.set_voters(next.clone())
-            .or_else(|| (!next.is_subset(voters)).then(|| Step::SetVoters(&next | voters)))
+        if let Some(step) = self.set_voters(next.clone()) {
+            return Some(step);
+        }
+        if next.is_subset(voters) {
+            return None;
+        }
+        Some(Step::SetVoters(&next | voters))
     }
 
     fn set_voters(&self, next: BTreeSet<u64>) -> Option<Step> {
@@ -107,7 +112,7 @@ mod tests {
     /// the last leader.
     fn follow(voters: &[u64], wanted: &[u64], dead: &[u64]) -> (Vec<Vec<u64>>, u64) {
         let mut leader = voters[0];
-        let mut voters = BTreeSet::from_iter(voters.iter().copied());
+        let mut voters: BTreeSet<_> = voters.iter().copied().collect();
         let mut learners = BTreeSet::new();
         let mut history = Vec::new();
         let is_alive = |core| !dead.contains(&core);

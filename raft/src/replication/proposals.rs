@@ -30,13 +30,11 @@ impl RaftGroup {
             let mut latest = self.proposed.lock();
             *latest = (*latest).max((Timeline::from_term(entry.term), entry.index + 1));
         }
-        proposed.unwrap_or_else(|_| {
-            if self.node.is_alone() {
-                Err(ReplicationError::SlowDisk)
-            } else {
-                Err(ReplicationError::NoLeader)
-            }
-        })
+        match proposed {
+            Ok(outcome) => outcome,
+            Err(_) if self.node.is_alone() => Err(ReplicationError::SlowDisk),
+            Err(_) => Err(ReplicationError::NoLeader),
+        }
     }
 
     /// Waits until the Raft group has been without a working leader for longer than an election
@@ -48,8 +46,8 @@ impl RaftGroup {
         }
     }
 
-    /// Waits until the local replica has applied an entry too. Returns false if that takes longer
-    /// than `limit`.
+    /// Waits until the local replica has applied the entry at `index`. Returns false if that takes
+    /// longer than `limit`, or the replica does not run.
     pub(crate) async fn await_applied(&self, index: u64, limit: Duration) -> bool {
         let Some(instance) = self.running() else { return false };
         let mut state = instance.replica.subscribe();

@@ -38,9 +38,11 @@ pub(crate) struct RaftGroup {
     pub(super) follower_changed: Notify,
     /// One permit for the proposal that is under way, since openraft's queue has no limit.
     pub(super) proposing: Arc<Semaphore>,
-    /// One permit for the leader's request that is being written, for the same reason.
+    /// One permit for the leader's append request that is being written, since openraft's queue has
+    /// no limit.
     appending: Arc<Semaphore>,
-    /// The runner holds it, except while the shard is being rebuilt.
+    /// The exclusive right to the local replica. The runner holds it, except while the shard is
+    /// being rebuilt.
     pub(super) replica_lock: Arc<tokio::sync::Mutex<()>>,
     /// The timeline of the latest entry that this core has proposed, and the length of the log with
     /// it.
@@ -100,7 +102,8 @@ impl RaftGroup {
         }
     }
 
-    /// A stale replica counts as stopped at once, before its runner has stopped it.
+    /// The openraft instance of the local replica, if one runs. A stale replica counts as stopped
+    /// at once, before its runner has stopped it.
     pub(crate) fn running(&self) -> Option<Arc<Instance>> {
         if self.node.is_stale(self.id) {
             return None;
@@ -125,10 +128,11 @@ impl RaftGroup {
         if self.node.is_alone() {
             return Err(ReplicationError::UnknownCore(vote.leader_id.node_id));
         }
-        let is_related = |instance: &Arc<Instance>| {
-            instance.timeline == Timeline::from_term(vote.leader_id.term)
-        };
-        Some(self.instance()?).filter(is_related).ok_or(ReplicationError::Rebuilt(self.id))
+        let instance = self.instance()?;
+        if instance.timeline != Timeline::from_term(vote.leader_id.term) {
+            return Err(ReplicationError::Rebuilt(self.id));
+        }
+        Ok(instance)
     }
 
     /// Waits while the local replica is starting, and returns its next stage.
@@ -155,15 +159,10 @@ impl RaftGroup {
     /// The other cores that may have a replica: those that were reported to have one, those that
     /// should, and the leader.
     pub(crate) fn other_holders(&self) -> BTreeSet<u64> {
-        let mut holders = BTreeSet::from_iter(self.node.topology().holders(self.id));
-        holders.extend(
-            self.node
-                .state()
-                .placements
-                .get(&self.id)
-                .into_iter()
-                .flat_map(|placement| &placement.voters),
-        );
+        let mut holders: BTreeSet<_> = self.node.topology().holders(self.id).into_iter().collect();
+        if let Some(placement) = self.node.state().placements.get(&self.id) {
+            holders.extend(&placement.voters);
+        }
         holders.extend(self.leader());
         holders.remove(&self.node.id);
         holders

@@ -38,8 +38,8 @@ const ENTRY_OVERHEAD_BYTES: usize = 256;
 /// acknowledged all the same.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// With this many watermarks in a window, each waits for a second. With fewer there is less to
-/// gain, and they wait less.
+/// The number of watermarks in a window (edges times shards) at which each is delayed by a full
+/// second, so that they share Raft entries. With fewer there is less to gain, and they wait less.
 const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
 
 /// Why the cluster metadata was not changed.
@@ -115,17 +115,17 @@ impl RaftGroups {
 
     /// Whether this core has a replica of a shard that may serve queries.
     pub fn is_current(&self, shard: ShardId) -> bool {
-        self.of(shard).is_current()
+        self.for_shard(shard).is_current()
     }
 
     /// The core that leads a shard, as far as this one knows.
     pub fn leader(&self, shard: ShardId) -> Option<u64> {
-        self.of(shard).leader()
+        self.for_shard(shard).leader()
     }
 
     /// Returns a shard's progress as of this core's latest proposal.
     pub(crate) fn progress(&self, shard: ShardId) -> ShardProgress {
-        let (timeline, entries) = *self.of(shard).proposed.lock();
+        let (timeline, entries) = *self.for_shard(shard).proposed.lock();
         ShardProgress {
             timeline: timeline.0,
             entries,
@@ -146,7 +146,7 @@ impl RaftGroups {
         self.copy_limits.budget()
     }
 
-    pub(crate) fn of(&self, shard: ShardId) -> &RaftGroup {
+    pub(crate) fn for_shard(&self, shard: ShardId) -> &RaftGroup {
         &self.by_shard[usize::from(shard.0)]
     }
 
@@ -166,7 +166,7 @@ impl RaftGroups {
 
 /// The cluster metadata and the states of rules.
 impl RaftGroups {
-    /// Whether the replicas of both run on this core.
+    /// Whether the replicas of the cluster metadata and of the states of rules run on this core.
     pub fn has_state(&self) -> bool {
         self.meta.running().is_some() && self.rule_states.running().is_some()
     }
@@ -251,17 +251,17 @@ impl Consensus for RaftGroups {
             let reason = format!("an entry of {bytes} bytes is larger than the limit of {most}");
             return Err(ProposeError::Malformed { shard, reason });
         }
-        let entry = self.of(shard).propose(commands).await;
+        let entry = self.for_shard(shard).propose(commands).await;
         let entry = entry.map_err(|error| unavailable(shard, error))?;
         if self.is_current(shard) {
-            self.of(shard).await_applied(entry.index, APPLY_TIMEOUT).await;
+            self.for_shard(shard).await_applied(entry.index, APPLY_TIMEOUT).await;
         }
         Ok(entry.commands.into_iter().map(|answer| answer.into_ack(shard)).collect())
     }
 
     async fn caught_up(&self, shard: ShardId) -> Result<bool, ProposeError> {
         const LAGS: &str = "this core has not caught up with the shard's log: do most cores run?";
-        let raft_group = self.of(shard);
+        let raft_group = self.for_shard(shard);
         let caught_up = async {
             match raft_group.started().await {
                 Stage::Closed if self.node.is_alone() => {
@@ -285,7 +285,7 @@ impl Consensus for RaftGroups {
     async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer {
         let encoded = Bytes::from(request.encode());
         let mut answer = Err(unavailable(shard, "no other core has a replica"));
-        for core in self.of(shard).other_holders() {
+        for core in self.for_shard(shard).other_holders() {
             let deleted = self.node.ask(
                 core,
                 Traffic::Bulk,

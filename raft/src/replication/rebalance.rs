@@ -17,14 +17,15 @@ use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::{ChangeError, RaftGroups};
 
-/// The longest time between two looks at a Raft group.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The longest time between two checks whether a Raft group needs a step.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The backoff after a step that has failed. A leadership transfer that fails holds up proposals,
 /// so it must be rare.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 
 impl RaftGroups {
-    /// Returns when openraft has ended.
+    /// Moves a Raft group's replicas and its leadership to where they should be, whenever this core
+    /// leads it. Returns when openraft has ended.
     pub(super) async fn rebalance(&self, group: &RaftGroup, instance: &Instance) {
         let mut server = instance.server.clone();
         while server.wait_until(|server| server.state.is_leader()).await.is_ok() {
@@ -33,7 +34,9 @@ impl RaftGroups {
             }
             match timeout(PROPOSE_TIMEOUT, self.take_next_step(group)).await {
                 Ok(Ok(true)) | Err(_) => {}
-                Ok(Ok(false)) => drop(timeout(LOOK_EVERY, group.follower_changed.notified()).await),
+                Ok(Ok(false)) => {
+                    drop(timeout(CHECK_EVERY, group.follower_changed.notified()).await);
+                }
                 Ok(Err(reason)) => {
                     debug!(%reason, "{} cannot be rebalanced now", group.id);
                     sleep(RETRY_BACKOFF).await;
@@ -42,7 +45,8 @@ impl RaftGroups {
         }
     }
 
-    /// Returns whether another step may follow at once.
+    /// Takes the next step of the plan, if there is one. Returns whether another step may follow at
+    /// once.
     async fn take_next_step(&self, group: &RaftGroup) -> Result<bool, ChangeError> {
         let leadership = group
             .leadership()
@@ -108,7 +112,8 @@ impl RaftGroups {
         self.change_state(&placed).await
     }
 
-    /// The members of a Raft group, unless the cluster metadata has them.
+    /// The placement of a Raft group's current members, or `None` if the cluster metadata has it
+    /// already.
     fn unreported(
         &self,
         group: &RaftGroup,

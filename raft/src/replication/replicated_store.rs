@@ -42,7 +42,7 @@ pub struct ReplicatedStore {
     first_state: Option<ClusterMetadata>,
 }
 
-/// The clock of a node that has no other cores to tell the time to.
+/// A clock that stands at zero, for a node without a cluster, which never sends its time to others.
 struct UnusedClock;
 
 impl Clock for UnusedClock {
@@ -160,7 +160,7 @@ impl ReplicatedStore {
                 }
                 run_replicas(&groups, replicas, shutdown).await;
             });
-            let run = async {
+            let work = async {
                 tokio::select! {
                     () = groups.node.follow_memberships() => {}
                     () = groups.send_heartbeats() => {}
@@ -170,7 +170,7 @@ impl ReplicatedStore {
                 }
                 Ok(())
             };
-            tasks.supervise(run).await;
+            tasks.supervise(work).await;
         })
     }
 }
@@ -193,19 +193,24 @@ async fn create_first_replicas(
     replicas: &[LocalReplica],
     state: &ClusterMetadata,
 ) -> Result<(), StreamError> {
-    let writes = replicas.iter().map(|replica| async move {
-        let Some(ReplicaState { stream, .. }) = replica.state() else { return Ok(()) };
-        let Placement { timeline, voters, learners, .. } = state.placements[&replica.id()].clone();
-        let log = replica.streams();
-        if !replica.id().is_shard() {
-            // A core that has survived its cluster still has the log of that one.
-            log.drop_stream(stream).await?;
-            let vote = sole_vote(node.id, timeline.first_term());
-            log.put_metadata(stream, VOTE, encode_vote(&vote)).await?;
-        }
-        log.put_metadata(stream, MEMBERS, encode_members(&first_members(voters, learners))).await
-    });
-    join_all(Vec::from_iter(writes)).await.into_iter().collect::<Result<(), _>>()?;
+    let writes: Vec<_> = replicas
+        .iter()
+        .map(|replica| async move {
+            let Some(ReplicaState { stream, .. }) = replica.state() else { return Ok(()) };
+            let Placement { timeline, voters, learners, .. } =
+                state.placements[&replica.id()].clone();
+            let log = replica.streams();
+            if !replica.id().is_shard() {
+                // A core that has survived its cluster still has the log of that one.
+                log.drop_stream(stream).await?;
+                let vote = sole_vote(node.id, timeline.first_term());
+                log.put_metadata(stream, VOTE, encode_vote(&vote)).await?;
+            }
+            log.put_metadata(stream, MEMBERS, encode_members(&first_members(voters, learners)))
+                .await
+        })
+        .collect();
+    join_all(writes).await.into_iter().collect::<Result<(), _>>()?;
     let file = node.file.as_ref().expect("the first state is from this file");
     file.update(|record| record.lacks_first_replicas = false).await?;
     // A file that stays does no harm.
@@ -225,9 +230,9 @@ async fn run_replicas(groups: &Arc<RaftGroups>, replicas: Vec<LocalReplica>, shu
     let stopping = async {
         shutdown.requested().await;
         groups.node.begin_to_stop();
-        join_all(Vec::from_iter(groups.all().map(RaftGroup::resign))).await;
-        let finished =
-            Vec::from_iter(groups.all().map(|group| group.finish_proposals(STOP_TIMEOUT)));
+        join_all(groups.all().map(RaftGroup::resign).collect::<Vec<_>>()).await;
+        let finished: Vec<_> =
+            groups.all().map(|group| group.finish_proposals(STOP_TIMEOUT)).collect();
         if join_all(finished).await.contains(&false) {
             warn!("some shards do not finish their last entries; edges will propose them again");
         }

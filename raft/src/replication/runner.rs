@@ -54,7 +54,7 @@ const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a log is purged between checkpoints, since a member may have caught up, or the disk
 /// may have become tight.
 const PURGE_EVERY: Duration = Duration::from_secs(60);
-/// How often a stale replica looks whether any core can give it a copy.
+/// How often a stale replica checks whether any core can give it a copy.
 const STALE_CHECK_EVERY: Duration = Duration::from_millis(200);
 
 pub(super) struct Runner {
@@ -65,7 +65,8 @@ pub(super) struct Runner {
 
 /// Work on the replica for which openraft must not run.
 enum Job<'a> {
-    /// The cluster metadata is small and urgent, so its copy needs no permit.
+    /// Replace the replica by a copy of the leader's. The cluster metadata is small and urgent, so
+    /// its copy needs no permit.
     Copy {
         _permit: Option<Permit>,
     },
@@ -93,7 +94,7 @@ impl Runner {
                 self.replica.discard().await;
             }
             let is_stale = self.is_stale();
-            let opened = self.replica.state().filter(|_| !is_stale);
+            let opened = if is_stale { None } else { self.replica.state() };
             let (job, log) = match opened {
                 None => (self.stay_closed(copy_at, timeline).await, None),
                 Some(opened) => match self.start(opened).await {
@@ -296,7 +297,10 @@ impl Runner {
             let Some(now) = now.filter(|now| now.stream == opened.stream) else { return };
             let vote = server.borrow_and_update().vote;
             if vote.committed && Some(vote) != leaders_vote {
-                self.groups.metrics.leader_changes.add(leaders_vote.replace(vote).is_some().into());
+                if leaders_vote.is_some() {
+                    self.groups.metrics.leader_changes.add(1);
+                }
+                leaders_vote = Some(vote);
                 self.group().note_leader(vote);
                 if vote.leader_id.node_id == self.groups.node.id {
                     self.groups.elected.send_replace(());
@@ -337,8 +341,8 @@ impl Runner {
         let _ = wait.metrics(|metrics| metrics.snapshot >= released, "a snapshot").await;
     }
 
-    /// What the backup and the other members may still need. After a restart, the first entry of
-    /// the log only gives its id, so one more is kept.
+    /// The entries in front of the checkpoint that the backup and the other members may still need.
+    /// After a restart, the first entry of the log only gives its id, so one more is kept.
     async fn kept_entries(&self, instance: &Instance, checkpoint: LogPosition) -> Vec<KeptEntries> {
         let RaftGroups { node, usual_log_bytes, log_budget, .. } = &*self.groups;
         let usual = |from| KeptEntries { from, bytes: *usual_log_bytes };

@@ -14,7 +14,8 @@ use crate::replication::heartbeats::HEARTBEAT_INTERVAL;
 use crate::replication::raft_groups::RaftGroups;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The wait for a processor is the time by which a sleep of this length ends too late.
+/// The length of the sleep that measures the wait for a processor, which is the time by which the
+/// sleep ends too late.
 const CPU_PROBE: Duration = Duration::from_millis(200);
 /// How often the progress mark rises. A data folder that goes back by less may not be noticed.
 const MARK_EVERY: Duration = Duration::from_secs(5);
@@ -23,7 +24,7 @@ const MARK_EVERY: Duration = Duration::from_secs(5);
 const MAX_FIRST_LEAD_MS: i64 = 7 * DAY_MS;
 
 impl RaftGroups {
-    /// Never returns.
+    /// Runs the loops that watch this core's speed, clocks and progress mark. It never returns.
     pub(super) async fn check_self(&self, store: &StoreHandle) {
         let Some(file) = &self.node.file else { return std::future::pending().await };
         let in_cluster = async {
@@ -37,8 +38,8 @@ impl RaftGroups {
         let node = &self.node;
         loop {
             let waits = self.measure_waits().await;
-            let others =
-                Vec::from_iter(node.reports().iter().filter_map(|report| report.latencies));
+            let others: Vec<_> =
+                node.reports().iter().filter_map(|report| report.latencies).collect();
             let mut slowness = node.slowness.lock();
             let before = slowness.cause();
             slowness.observe(Instant::now(), &waits, &others, node.quorum());
@@ -55,7 +56,7 @@ impl RaftGroups {
         }
     }
 
-    /// Takes a second.
+    /// Measures the longest waits for the processor, the disk and the network during one second.
     async fn measure_waits(&self) -> Waits {
         let mut cpu = Duration::ZERO;
         let end = Instant::now() + SECOND;
@@ -76,8 +77,8 @@ impl RaftGroups {
         }
     }
 
-    /// The mark rises only while a quorum answers. Otherwise a reverted core could make up for its
-    /// lost marks before anyone tells it of them.
+    /// Raises and saves the progress mark at intervals, but only while a quorum responds. Otherwise
+    /// a reverted core could make up for its lost marks before anyone tells it of them.
     async fn raise_marks(&self, disk: &dyn Disk) {
         let node = &self.node;
         loop {
@@ -85,7 +86,7 @@ impl RaftGroups {
                 sleep(SECOND).await;
                 continue;
             }
-            let cores = Vec::from_iter(node.membership().cores.keys().copied());
+            let cores: Vec<_> = node.membership().cores.keys().copied().collect();
             if let Err(error) = node.progress.advance(disk, &cores).await {
                 debug!(%error, "the progress mark cannot be saved; will retry");
             }
@@ -107,7 +108,7 @@ impl RaftGroups {
             }
             let offset_ms = node.clock_offset_ms(node.id).unwrap_or(0);
             let is_wrong = offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS;
-            match (std::mem::replace(&mut was_wrong, is_wrong), is_wrong) {
+            match (was_wrong, is_wrong) {
                 (false, true) => warn!(
                     offset_seconds = offset_ms / 1000,
                     "this machine's clock is wrong, so the core uses the cluster time: check its time synchronisation"
@@ -115,6 +116,7 @@ impl RaftGroups {
                 (true, false) => info!("this machine's clock is right again"),
                 _ => {}
             }
+            was_wrong = is_wrong;
             sleep(SECOND).await;
         }
     }
