@@ -49,10 +49,10 @@ impl DataDir {
         // file.
         if disk.read(FORMAT_FILE).await?.is_none() {
             // The root of a new ext4 file system has `lost+found`.
-            let own = |name: &String| {
+            let is_own = |name: &String| {
                 name.starts_with(LOCK_FILE) || name.starts_with(FORMAT_FILE) || name == "lost+found"
             };
-            if let Some(found) = disk.list("").await?.into_iter().find(|name| !own(name)) {
+            if let Some(found) = disk.list("").await?.into_iter().find(|name| !is_own(name)) {
                 return Err(DataDirError::NotADataDir { found });
             }
         }

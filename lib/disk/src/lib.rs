@@ -44,8 +44,8 @@ pub type Result<T> = std::result::Result<T, DiskError>;
 /// The disk of one node.
 #[async_trait]
 pub trait Disk: Files {
-    /// Opens the ordered families in the folder `dir`, and creates what is missing. The name of
-    /// `dir` is durable afterwards.
+    /// Opens the column families with these names in the folder `dir`, and creates what is missing.
+    /// The name of `dir` is durable afterwards.
     async fn families(
         &self,
         dir: &str,
@@ -116,11 +116,11 @@ pub trait File: Send + Sync {
     async fn read_at(&self, offset: u64, len: usize) -> Result<Bytes>;
 }
 
-/// The position of a family in the list of names that the families were opened with.
+/// Identifies a column family by its position in the list of names with which it was opened.
 pub type ColumnFamilyId = usize;
 
-/// The name of a family whose rows are written once, in the order of their keys, and deleted in
-/// ranges. RocksDB then has no reason to merge its files.
+/// The name of the column family whose rows are written once, in the order of their keys, and
+/// deleted in ranges. RocksDB then has no reason to merge its files.
 pub const ARCHIVE_FAMILY: &str = "archive";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,34 +164,38 @@ impl Batch {
         self.ops.is_empty()
     }
 
-    /// The size of all keys and values.
+    /// The size of all keys and values, in bytes.
     pub fn bytes(&self) -> usize {
-        let of = |op: &Op| match op {
-            Op::Put(_, key, value) | Op::DeleteRange(_, key, value) => key.len() + value.len(),
-            Op::Delete(_, key) => key.len(),
-        };
-        self.ops.iter().map(of).sum()
+        self.ops
+            .iter()
+            .map(|op| match op {
+                Op::Put(_, key, value) | Op::DeleteRange(_, key, value) => key.len() + value.len(),
+                Op::Delete(_, key) => key.len(),
+            })
+            .sum()
     }
 }
 
 #[async_trait]
 pub trait ColumnFamilies: Send + Sync + 'static {
-    /// Applies a batch, which is visible to new snapshots at once. After a crash, some of the first
-    /// batches since the last `flush` are kept, and the same ones in all families.
+    /// Applies a batch atomically, and makes it visible to new snapshots at once. It is not durable
+    /// yet: a crash keeps only a prefix of the batches since the last `flush`, the same one in all
+    /// families.
     async fn write(&self, batch: Batch) -> Result<()>;
     /// Makes all batches written so far durable. If this or a `write` fails for another reason than
     /// a full disk, all later writes and flushes fail until the families are opened again;
     /// unflushed batches may then be lost as in a crash. Reads keep working.
     async fn flush(&self) -> Result<()>;
-    /// Whether the disk was too full to open them for writes. They have to be opened again then.
+    /// Whether the families are open only for reads, because the disk was too full to open them for
+    /// writes. They have to be opened again once there is space.
     fn is_read_only(&self) -> bool {
         false
     }
     /// A view of the current rows that later writes do not change.
     fn snapshot(&self) -> Arc<dyn Snapshot>;
-    /// Frees the disk space of deleted rows. `false` if a snapshot still reads them, or if there
-    /// was no free space to rewrite the rows beside them: call it again later. The default does
-    /// nothing, for memory that frees them anyway.
+    /// Frees the disk space of deleted rows. Returns `false` if a snapshot still reads them, or if
+    /// there was no free space to rewrite the rows beside them: call it again later. The default
+    /// does nothing, for memory that frees them anyway.
     async fn reclaim(&self, _deleted: DeletedRange) -> Result<bool> {
         Ok(true)
     }
@@ -206,7 +210,7 @@ pub trait ColumnFamilies: Send + Sync + 'static {
     async fn export(&self, dir: &str) -> Result<()>;
 }
 
-/// The keys from the first (included) to the second (excluded).
+/// A range of keys, from the first (included) to the second (excluded).
 pub type KeyRange = (Vec<u8>, Vec<u8>);
 pub type KeyValue = (Bytes, Bytes);
 
@@ -228,17 +232,18 @@ pub trait Snapshot: Send + Sync {
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Vec<KeyValue>>>;
-    /// The first `limit` rows of a range. To continue, start after the last key. It is for rows
-    /// that are read once, so they take no space in a cache.
+    /// Returns the first `limit` rows of a range. To continue, start after the last key. This is
+    /// meant for rows that are read once, so they take no space in a cache.
     async fn page(
         &self,
         family: ColumnFamilyId,
         range: KeyRange,
         limit: usize,
     ) -> Result<Vec<KeyValue>>;
-    /// For rows whose keys are a prefix and a number of 16 bytes: finds under each prefix the first
-    /// row at or after each of `numbers`, which ascend. A row that several numbers find is returned
-    /// once. So a row can cover all numbers since that of the row before it.
+    /// Finds, under each prefix, the first row at or after each of `numbers`, which must ascend.
+    /// The keys of these rows are a prefix and a number of 16 bytes. A row that several numbers
+    /// find is returned once. So a row covers all numbers since that of the row before it: with
+    /// rows at 10, 20 and 30, the numbers 3, 10 and 11 find the rows 10 and 20.
     async fn covering(
         &self,
         family: ColumnFamilyId,
@@ -260,7 +265,8 @@ fn numbered_keys(prefix: Vec<u8>) -> KeyRange {
     (prefix, end)
 }
 
-/// Those of some ascending numbers that are above the number in a key.
+/// The rest of the ascending `numbers` that the row with this key does not cover: those above the
+/// number in its last 16 bytes.
 #[cfg(any(feature = "testing", feature = "rocksdb"))]
 fn numbers_after<'a>(key: &[u8], numbers: &'a [u128]) -> &'a [u128] {
     let covered = key.last_chunk().map_or(u128::MAX, |number| u128::from_be_bytes(*number));

@@ -296,7 +296,7 @@ fn history(seed: u64) {
         model.check(seed, &log, found);
         for _ in 0..rng.gen_range(0..25) {
             if rng.gen_bool(0.1) {
-                let all = [
+                let operations = [
                     Operation::Append,
                     Operation::Sync,
                     Operation::Truncate,
@@ -304,7 +304,7 @@ fn history(seed: u64) {
                     Operation::Open,
                     Operation::Name,
                 ];
-                let on = all[rng.gen_range(0..all.len())];
+                let on = operations[rng.gen_range(0..operations.len())];
                 let times = rng.gen_range(1..4);
                 disk.fail(Fault { times, ..Fault::nth(on, rng.gen_range(0..3)) });
             }

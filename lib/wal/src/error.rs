@@ -10,12 +10,13 @@ pub type Result<T> = std::result::Result<T, LogError>;
 
 #[derive(Clone, Debug, Error)]
 pub enum LogError {
-    /// The batch was not written. Appending it again may succeed.
+    /// A disk operation has failed. If it was an append, the batch was not written, and appending
+    /// it again may succeed.
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error("record of {bytes} bytes is over the limit of {MAX_RECORD_BYTES}")]
     TooLarge { bytes: usize },
-    /// The next record is larger than its reader has allowed, and is still unread.
+    /// The next record is larger than its reader has allowed. It stays unread.
     #[error("the next record has {bytes} bytes, which is more than its reader takes")]
     LargerThanAllowed { bytes: usize },
     #[error(

@@ -34,7 +34,7 @@ mod injected {
 
     use super::InjectedBug;
 
-    static SOWN: OnceLock<InjectedBug> = OnceLock::new();
+    static ACTIVE: OnceLock<InjectedBug> = OnceLock::new();
 
     const NAMES: [(&str, InjectedBug); 5] = [
         ("fingerprints-forgotten", InjectedBug::FingerprintsForgotten),
@@ -51,14 +51,14 @@ mod injected {
     }
 
     pub fn is(bug: InjectedBug) -> bool {
-        SOWN.get() == Some(&bug)
+        ACTIVE.get() == Some(&bug)
     }
 
     /// Switches a bug on for the rest of the process. Only the first call has an effect.
     pub fn inject(name: &str) -> Result<(), UnknownBug> {
         let named = NAMES.into_iter().find(|(known, _)| *known == name);
         let (_, bug) = named.ok_or_else(|| UnknownBug { name: name.to_owned() })?;
-        SOWN.get_or_init(|| bug);
+        ACTIVE.get_or_init(|| bug);
         Ok(())
     }
 }

@@ -82,8 +82,8 @@ impl fmt::Display for Index {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The size from which on a segment gets no further batch. Disk space is freed by whole
-    /// segments.
+    /// The size in bytes above which a segment is full, so that the next batch begins a new one.
+    /// Disk space is freed by whole segments.
     pub segment_bytes: u64,
 }
 

@@ -14,7 +14,7 @@ use tributary_proto::{DeltaBatch, Digest, ProducerId, ProducerMessage, Seq, Shar
 
 use crate::MAX_RECORD_BYTES;
 
-/// The first byte of a record.
+/// The format version, which is the first byte of a record.
 pub const RECORD_V1: u8 = 1;
 
 // The store uses the kinds 7, 9, 11 and 14 to 17 for its own commands.
@@ -24,7 +24,7 @@ const EXEMPLARS: u8 = 6;
 const CLOSE: u8 = 10;
 const GAP: u8 = 13;
 
-/// The time of receipt of a message that has none: the latest possible time.
+/// The time of receipt that stands for "none" in a message: the latest possible time.
 const NO_TIME: i64 = i64::MAX;
 
 /// Encodes a message that no core has received yet.
@@ -116,39 +116,41 @@ pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeE
     Ok((message, NO_TIME))
 }
 
-/// The length that a compressed batch states for its payload. Zero for other records, and for those
-/// that cannot be decoded.
+/// The length to which the payload of a compressed batch inflates, as its record states it. It is
+/// zero for other records, and for those that cannot be decoded.
 pub fn inflated_bytes(record: &[u8]) -> usize {
-    let stated = |r: &mut Reader<'_>| {
-        if r.fixed()? != [RECORD_V1, BATCH] {
-            return Ok(0);
-        }
-        // The producer, the number, the shard, both times and the digest.
-        let _ = (
-            r.raw(ProducerId::BYTES)?,
-            r.varint()?,
-            r.varint()?,
-            r.signed()?,
-            r.signed()?,
-            r.raw(16)?,
-        );
-        if r.u8()? == ZSTD { r.varint() } else { Ok(0) }
-    };
-    let stated = stated(&mut Reader::new(record)).ok().and_then(|len| usize::try_from(len).ok());
-    stated.filter(|len| COMPRESSED_BYTES.contains(len)).unwrap_or(0)
+    let Ok(stated) = stated_payload_length(record) else { return 0 };
+    usize::try_from(stated).ok().filter(|len| COMPRESSED_BYTES.contains(len)).unwrap_or(0)
+}
+
+/// Reads the unchecked length of a compressed batch's payload, or zero for any other record.
+fn stated_payload_length(record: &[u8]) -> Result<u64, DecodeError> {
+    let mut r = Reader::new(record);
+    if r.fixed()? != [RECORD_V1, BATCH] {
+        return Ok(0);
+    }
+    let _producer = r.raw(ProducerId::BYTES)?;
+    let _seq = r.varint()?;
+    let _shard = r.varint()?;
+    let _watermark_ms = r.signed()?;
+    let _received_ms = r.signed()?;
+    let _digest = r.raw(16)?;
+    if r.u8()? == ZSTD { r.varint() } else { Ok(0) }
 }
 
 /// The most bytes to which the batches of one bundle may inflate.
 pub const MAX_BUNDLE_BYTES: usize = 2 << 20;
 
-/// Joins encoded messages, for one request.
+/// Joins encoded messages into a bundle, which is sent as one request.
 pub fn encode_bundle<'a>(records: impl Iterator<Item = &'a Bytes>) -> Bytes {
     let mut w = Writer::new();
-    records.for_each(|record| w.bytes(record));
+    for record in records {
+        w.bytes(record);
+    }
     w.into_bytes().into()
 }
 
-/// Decodes a bundle that has exactly so many messages.
+/// Decodes a bundle, which must have exactly `count` messages.
 pub fn decode_bundle(bundle: &Bytes, count: usize) -> Result<Vec<ProducerMessage>, DecodeError> {
     if inflated_bundle_bytes(bundle, count) > MAX_BUNDLE_BYTES {
         return Err(DecodeError::Bad("bundle: it is too large"));
@@ -159,7 +161,7 @@ pub fn decode_bundle(bundle: &Bytes, count: usize) -> Result<Vec<ProducerMessage
     r.finish().map(|()| messages)
 }
 
-/// The sum of [`inflated_bytes`] over the first messages of a bundle.
+/// The sum of [`inflated_bytes`] over the first `count` messages of a bundle.
 pub fn inflated_bundle_bytes(bundle: &[u8], count: usize) -> usize {
     let mut r = Reader::new(bundle);
     std::iter::from_fn(|| r.bytes().ok()).take(count).map(inflated_bytes).sum()
@@ -173,7 +175,7 @@ const ZSTD_LEVEL: i32 = 1;
 const UNCOMPRESSED: u8 = 0;
 const ZSTD: u8 = 1;
 
-/// Writes a payload as the last part of a record.
+/// Writes a payload as the last part of a record, compressed with zstd if that is worthwhile.
 pub fn compress(payload: &Bytes, w: &mut Writer) {
     let is_worth_it = COMPRESSED_BYTES.contains(&payload.len()) && !is_mostly_references(payload);
     let compressed = is_worth_it.then(|| zstd::bulk::compress(payload, ZSTD_LEVEL));
@@ -191,17 +193,20 @@ pub fn compress(payload: &Bytes, w: &mut Writer) {
     }
 }
 
-/// Reads the payload that `r`, a reader of `record`, has reached.
+/// Reads and inflates the payload that [`compress`] has written. `r` is a reader of `record` that
+/// has reached that payload.
 pub fn decompress(record: &Bytes, r: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
     match r.u8()? {
         UNCOMPRESSED => Ok(record.slice(record.len() - r.left()..)),
         ZSTD => {
             let bad = DecodeError::Bad("batch: its compressed payload");
-            let len =
-                usize::try_from(r.varint()?).ok().filter(|len| COMPRESSED_BYTES.contains(len));
+            let len = usize::try_from(r.varint()?).map_err(|_| bad)?;
             let compressed = r.raw(r.left())?;
-            let payload = zstd::bulk::decompress(compressed, len.ok_or(bad)?).map_err(|_| bad)?;
-            if Some(payload.len()) == len { Ok(payload.into()) } else { Err(bad) }
+            if !COMPRESSED_BYTES.contains(&len) {
+                return Err(bad);
+            }
+            let payload = zstd::bulk::decompress(compressed, len).map_err(|_| bad)?;
+            if payload.len() == len { Ok(payload.into()) } else { Err(bad) }
         }
         _ => Err(DecodeError::Bad("batch: its compression")),
     }

@@ -20,18 +20,21 @@ use crate::message::{decode_bundle, decode_message, encode_message, inflated_byt
 
 /// The most messages in a packed bundle.
 pub const MAX_PACKED_MESSAGES: usize = 4096;
-/// The memory that a core needs for each message beside its payload, until it has responded.
+/// The bytes of memory that a core needs for each message beside its payload, until it has
+/// responded.
 pub const UNPACKED_MESSAGE_BYTES: usize = 512;
 
-/// The payload is a record as [`encode_message`] writes it.
+/// The kind of a message whose payload is a whole record, as [`encode_message`] writes it.
 const RECORD: u8 = 0;
 const WATERMARK: u8 = 1;
 const BATCH: u8 = 2;
-/// A batch whose digest is not that of its payload. The shard will reject it.
+/// The kind of a batch whose digest does not match its payload, and so has to be sent. The shard
+/// will reject it.
 const BATCH_WITH_DIGEST: u8 = 3;
 const HAS_PRODUCER: u8 = 0x80;
 
-/// The values of the last watermark or batch.
+/// The values of the previous watermark or batch in a bundle. The next head is encoded as its
+/// difference from them.
 #[derive(Default)]
 struct Previous {
     producer: Option<ProducerId>,
@@ -39,7 +42,8 @@ struct Previous {
     watermark_ms: i64,
 }
 
-/// Packs messages. The request names the shard of each.
+/// Encodes messages as a packed bundle. Their shards are not included, since the request names
+/// them.
 pub fn pack_bundle<'a>(messages: impl Iterator<Item = &'a ProducerMessage>) -> Bytes {
     let mut heads = Writer::new();
     let mut payloads = Writer::new();
@@ -78,7 +82,7 @@ pub fn pack_bundle<'a>(messages: impl Iterator<Item = &'a ProducerMessage>) -> B
     w.into_bytes().into()
 }
 
-/// The messages of a request, in whichever form it has them.
+/// Decodes the messages of a request from its bulk data, which is a packed or a plain bundle.
 pub fn messages_of(
     request: &ProposeBundle,
     bulk: &Bytes,
@@ -122,7 +126,7 @@ fn unpack_bundle(bundle: &Bytes, shards: &[u32]) -> Result<Vec<ProducerMessage>,
             kind @ (BATCH | BATCH_WITH_DIGEST) => {
                 let shard = ShardId(u16::try_from(*shard).map_err(|_| DecodeError::Bad("shard"))?);
                 let (producer, seq, watermark_ms) = previous.read(first, &mut heads)?;
-                let stated = (kind == BATCH_WITH_DIGEST).then(|| heads.fixed()).transpose()?;
+                let stated = if kind == BATCH_WITH_DIGEST { Some(heads.fixed()?) } else { None };
                 let payload = next_payload(&mut heads)?;
                 let digest = Digest(stated.map_or_else(|| xxh3_128(&payload), u128::from_le_bytes));
                 checksum = checksum.wrapping_add(digest.0 as u64);
@@ -147,8 +151,10 @@ impl Previous {
             w.u8(kind | HAS_PRODUCER);
             w.fixed(producer.to_bytes());
         }
-        w.signed(seq.0.wrapping_sub(std::mem::replace(&mut self.seq, seq.0)) as i64);
-        w.signed(time_ms.wrapping_sub(std::mem::replace(&mut self.watermark_ms, time_ms)));
+        w.signed(seq.0.wrapping_sub(self.seq) as i64);
+        w.signed(time_ms.wrapping_sub(self.watermark_ms));
+        self.seq = seq.0;
+        self.watermark_ms = time_ms;
     }
 
     fn read(

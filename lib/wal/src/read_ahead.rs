@@ -17,7 +17,8 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// Begins at `at`. Reads end at `end`, even if the file is longer.
+    /// Creates a reader that begins at the offset `at`. Reads end at `end`, even if the file is
+    /// longer.
     pub(super) fn new(file: Arc<dyn File>, at: u64, end: u64) -> Self {
         ReadAhead { file, at, end, ahead: Bytes::new() }
     }
@@ -30,7 +31,7 @@ impl ReadAhead {
         self.end.saturating_sub(self.at)
     }
 
-    /// The next `len` bytes; fewer only at the end.
+    /// Returns the next `len` bytes without advancing. There are fewer only at the end.
     pub(super) async fn peek(&mut self, len: usize) -> Result<Bytes> {
         let len = len.min(usize::try_from(self.left()).unwrap_or(usize::MAX));
         if self.ahead.len() < len {

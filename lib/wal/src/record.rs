@@ -33,7 +33,8 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// `None` if there are fewer bytes than a header has.
+    /// Parses the header at the start of `bytes`. Returns `None` if there are fewer bytes than a
+    /// header has.
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let (crc, rest) = bytes.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;

@@ -22,8 +22,8 @@ pub struct Recovered {
     pub damaged: Vec<Damage>,
 }
 
-/// Lost records, from `from` (included) to `to` (excluded). If both are equal, only a segment's
-/// header is damaged and no record is lost.
+/// A damaged part of a segment file, which has cost the records from `from` (included) to `to`
+/// (excluded). If both are equal, only the segment's header is damaged and no record is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub path: String,

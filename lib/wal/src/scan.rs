@@ -83,8 +83,8 @@ impl Scan {
     }
 }
 
-/// Moves past a bad record to the next valid one with an index of at least `least`.
-async fn find_next(input: &mut ReadAhead, least: Index) -> Result<Option<Record>> {
+/// Moves past a bad record to the next valid one with an index of at least `min_index`.
+async fn find_next(input: &mut ReadAhead, min_index: Index) -> Result<Option<Record>> {
     // Try the length of the bad record first. Usually only its payload is damaged, and a payload
     // may contain bytes that look like a record.
     let at = input.at();
@@ -93,25 +93,26 @@ async fn find_next(input: &mut ReadAhead, least: Index) -> Result<Option<Record>
     {
         input.seek(at + (HEAD_BYTES + head.len) as u64);
         match record::read(input).await? {
-            Some(record) if record.index == least.next() => return Ok(Some(record)),
+            Some(record) if record.index == min_index.next() => return Ok(Some(record)),
             _ => input.seek(at),
         }
     }
-    find(input, least).await
+    find(input, min_index).await
 }
 
 /// Moves, byte by byte, to the next valid record. Its index must be possible there: each lost
 /// record took at least the size of a header. What follows the record does not matter, so that
 /// truncating the tail never changes the result.
-async fn find(input: &mut ReadAhead, least: Index) -> Result<Option<Record>> {
+async fn find(input: &mut ReadAhead, min_index: Index) -> Result<Option<Record>> {
     let begin = input.at();
     while input.left() >= HEAD_BYTES as u64 {
         let bytes = input.peek(search_bytes(input)).await?;
         let skipped = input.at() - begin;
         let plausible = bytes.windows(HEAD_BYTES).enumerate().position(|(at, bytes)| {
-            let most = least.0 + (skipped + at as u64) / HEAD_BYTES as u64;
-            Head::parse(bytes)
-                .is_some_and(|head| (least.0..=most).contains(&head.index.0) && head.is_plausible())
+            let max_index = min_index.0 + (skipped + at as u64) / HEAD_BYTES as u64;
+            Head::parse(bytes).is_some_and(|head| {
+                (min_index.0..=max_index).contains(&head.index.0) && head.is_plausible()
+            })
         });
         match plausible {
             Some(skip) => {

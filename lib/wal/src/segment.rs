@@ -18,7 +18,7 @@ pub(super) struct Segment {
     pub(super) path: String,
     pub(super) file: Arc<dyn File>,
     pub(super) first: Index,
-    /// The index after its last record.
+    /// The index after the segment's last record.
     pub(super) next: Index,
     /// The number of durable bytes.
     pub(super) len: u64,
@@ -50,7 +50,7 @@ impl SparseIndex {
         self.0.retain(|(_, at)| *at < len);
     }
 
-    /// The highest known offset that is not after the record.
+    /// The highest offset in this sparse index that is not after the record `index`.
     fn offset_before(&self, index: Index) -> u64 {
         let behind = self.0.partition_point(|(marked, _)| *marked <= index);
         behind.checked_sub(1).map_or(HEADER_BYTES as u64, |at| self.0[at].1)

@@ -89,13 +89,14 @@ impl SegmentLog {
         self.segments.iter().map(|segment| segment.len).sum()
     }
 
-    /// The bytes from a record on. It may include some of those before it.
+    /// The size of the log from the record `index` on, in bytes. It may include some earlier
+    /// records.
     pub fn bytes_from(&self, index: Index) -> u64 {
         let later = self.segments.iter().filter(|segment| segment.next > index);
         later.map(|segment| segment.len.saturating_sub(segment.start_for(index))).sum()
     }
 
-    /// The index after the records of the segment that has this one.
+    /// The index after the last record of the segment that contains `index`.
     pub fn end_of_segment(&self, index: Index) -> Index {
         self.segments
             .iter()
@@ -109,8 +110,8 @@ impl SegmentLog {
         self.append_all(&records, false).await
     }
 
-    /// Appends a batch, with `new_segment` to a new segment even if the last one is not full. A
-    /// segment without records is used in any case.
+    /// Appends a batch and returns its indexes. If `new_segment` is true, it begins a new segment
+    /// even if the last one is not full, unless that one has no records.
     pub(super) async fn append_all(
         &mut self,
         records: &[impl Payload],
@@ -125,9 +126,10 @@ impl SegmentLog {
     /// their owner a copy.
     pub async fn append_joined(&mut self, records: &[[Bytes; 2]]) -> Result<Vec<Bytes>> {
         let mut written = self.write_batch(records, false).await?;
-        let cut =
-            |record: &[Bytes; 2]| written.split_to(HEAD_BYTES + record.size()).slice(HEAD_BYTES..);
-        Ok(records.iter().map(cut).collect())
+        Ok(records
+            .iter()
+            .map(|record| written.split_to(HEAD_BYTES + record.size()).slice(HEAD_BYTES..))
+            .collect())
     }
 
     async fn write_batch(&mut self, records: &[impl Payload], new_segment: bool) -> Result<Bytes> {
@@ -145,7 +147,7 @@ impl SegmentLog {
         self.segments.iter()
     }
 
-    /// Changes the size from which on a segment gets no further batch.
+    /// Changes the size above which a segment is full, so that the next batch begins a new one.
     pub fn set_segment_bytes(&mut self, segment_bytes: u64) {
         self.options.segment_bytes = segment_bytes;
     }
@@ -164,19 +166,19 @@ impl SegmentLog {
     }
 
     fn is_full(&self) -> bool {
-        let full = |last: &Segment| last.first < last.next && last.len > self.options.segment_bytes;
-        self.segments.back().is_some_and(full)
+        self.segments
+            .back()
+            .is_some_and(|last| last.first < last.next && last.len > self.options.segment_bytes)
     }
 
     /// The first index that would be left after `trim(before)`.
     pub fn trimmable(&self, before: Index) -> Index {
-        let done = self.segments.iter().take_while(|segment| segment.next <= before);
-        // The last segment can be removed only after a new one was begun.
-        let last = self.segments.back().map(|last| (last.next, last.first, self.may_close(before)));
-        let done = done.map(|segment| segment.next).last().unwrap_or(self.first_index());
-        match last {
-            Some((next, first, false)) if done == next => first,
-            _ => done,
+        let removable = self.segments.iter().take_while(|segment| segment.next <= before);
+        let first_left = removable.last().map_or(self.first_index(), |segment| segment.next);
+        match self.segments.back() {
+            // The last segment can be removed only after a new one was begun.
+            Some(last) if first_left == last.next && !self.may_close(before) => last.first,
+            _ => first_left,
         }
     }
 
@@ -261,7 +263,8 @@ impl SegmentLog {
         Ok(encoded)
     }
 
-    /// The segment for the next batch.
+    /// Returns the segment file for the next batch. It opens a new one if `roll` is true or the
+    /// last one is closed.
     async fn target(&mut self, roll: bool) -> Result<Target> {
         if let Some(last) = self.segments.back()
             && self.is_open

@@ -173,9 +173,12 @@ async fn a_row_covers_the_numbers_up_to_its_own(rig: &mut dyn Rig) {
         let prefixes = vec![vec![3], vec![1], vec![2]];
         let found = snapshot.covering(0, prefixes, numbers.into()).await.unwrap();
         let values = found.iter().map(|rows| {
-            Vec::from_iter(rows.iter().map(|(_, value)| str::from_utf8(value).unwrap())).join(" ")
+            rows.iter()
+                .map(|(_, value)| str::from_utf8(value).unwrap())
+                .collect::<Vec<_>>()
+                .join(" ")
         });
-        assert_eq!(Vec::from_iter(values), ["all", expected, ""], "{numbers:?}");
+        assert_eq!(values.collect::<Vec<_>>(), ["all", expected, ""], "{numbers:?}");
     }
 }
 

@@ -35,7 +35,9 @@ async fn random_operations_agree_with_plain_maps(rig: &mut dyn Rig) {
                     families = rig.disk().families(&dir, &NAMES).await.unwrap();
                     let mut left = Model::default();
                     for (family, rows) in left.iter_mut().enumerate() {
-                        *rows = plain(families.snapshot().page(family, all(), 9999).await.unwrap());
+                        *rows = plain(
+                            families.snapshot().page(family, all_keys(), 9999).await.unwrap(),
+                        );
                     }
                     assert!(histories.contains(&left), "seed {seed}: not a prefix");
                     histories = vec![left];
@@ -52,7 +54,8 @@ async fn random_operations_agree_with_plain_maps(rig: &mut dyn Rig) {
                         .collect();
                     let snapshot = families.snapshot();
                     let range = (from.clone(), to);
-                    let rows = snapshot.scan(family, vec![range.clone(), all()]).await.unwrap();
+                    let rows =
+                        snapshot.scan(family, vec![range.clone(), all_keys()]).await.unwrap();
                     assert_eq!(owned(&rows[0]), expected, "seed {seed}");
                     assert_eq!(rows[1].len(), now[family].len(), "seed {seed}");
                     let page = snapshot.page(family, range, limit).await.unwrap();
@@ -61,7 +64,9 @@ async fn random_operations_agree_with_plain_maps(rig: &mut dyn Rig) {
                 _ => {
                     let ops: Vec<Op> = (0..rng.gen_range(1..9)).map(|_| op(&mut rng)).collect();
                     let mut next = now;
-                    ops.iter().for_each(|op| apply(&mut next, op));
+                    for op in &ops {
+                        apply(&mut next, op);
+                    }
                     families.write(Batch { ops }).await.unwrap();
                     histories.push(next);
                 }
@@ -93,7 +98,7 @@ fn apply(model: &mut Model, op: &Op) {
     }
 }
 
-fn all() -> (Vec<u8>, Vec<u8>) {
+fn all_keys() -> (Vec<u8>, Vec<u8>) {
     (Vec::new(), vec![0xff])
 }
 

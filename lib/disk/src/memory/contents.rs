@@ -121,7 +121,9 @@ fn corrupt_end(tail: &mut [u8], rng: &mut SeededRng) {
     if rng.coin() {
         tail[from..].fill(0);
     } else {
-        tail[from..].iter_mut().for_each(|byte| *byte ^= rng.next() as u8);
+        for byte in &mut tail[from..] {
+            *byte ^= rng.next() as u8;
+        }
     }
 }
 

@@ -15,15 +15,16 @@ use crate::{DiskError, ErrorKind, KeyValue, Result};
 const SUFFIX: &str = ".rows";
 
 pub(super) fn files(tables: &Tables) -> Vec<(String, Vec<u8>)> {
-    let file = |name: &'static str| {
+    let mut files = Vec::new();
+    for name in tables.names() {
         let mut w = Writer::new();
-        for (key, value) in tables.all(name) {
+        for (key, value) in tables.current_rows(name) {
             w.bytes(key);
             w.bytes(value);
         }
-        (format!("{name}{SUFFIX}"), w.into_bytes())
-    };
-    tables.names().map(file).collect()
+        files.push((format!("{name}{SUFFIX}"), w.into_bytes()));
+    }
+    files
 }
 
 pub(super) fn store(tree: &mut Tree, dir: &str, files: Vec<(String, Vec<u8>)>) -> Result<()> {

@@ -20,8 +20,8 @@ pub(super) struct MemoryColumnFamilies {
     opened: Arc<OpenColumnFamilies>,
 }
 
-/// Open families, shared with their snapshots. The folder cannot be opened again while one of them
-/// exists.
+/// The state of open column families, which they share with their snapshots. The folder cannot be
+/// opened again until the families and all snapshots are dropped.
 struct OpenColumnFamilies {
     disk: MemoryDisk,
     dir: String,
@@ -147,7 +147,7 @@ impl Snapshot for MemorySnapshot {
         prefixes: Vec<Vec<u8>>,
         numbers: Arc<[u128]>,
     ) -> Result<Vec<Vec<KeyValue>>> {
-        let under = |tables: &Tables, name, (prefix, end): KeyRange| {
+        let rows_under_prefix = |tables: &Tables, name, (prefix, end): KeyRange| {
             let mut rows = Vec::new();
             let mut left = &numbers[..];
             while let Some(number) = left.first() {
@@ -159,7 +159,10 @@ impl Snapshot for MemorySnapshot {
             rows
         };
         self.read(family, |tables, name| {
-            prefixes.into_iter().map(|prefix| under(tables, name, numbered_keys(prefix))).collect()
+            prefixes
+                .into_iter()
+                .map(|prefix| rows_under_prefix(tables, name, numbered_keys(prefix)))
+                .collect()
         })
         .await
     }

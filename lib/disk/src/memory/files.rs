@@ -102,8 +102,8 @@ impl Files for MemoryDisk {
             {
                 return Err(fault(to, "rename", "a folder with something in it is there"));
             }
-            let come = tree.set(&new_folder, &new_name, Some(node), None);
-            tree.set(&old_folder, &old_name, None, Some(come));
+            let creation = tree.set(&new_folder, &new_name, Some(node), None);
+            tree.set(&old_folder, &old_name, None, Some(creation));
             Ok(())
         })
         .await

@@ -132,7 +132,8 @@ impl MemoryDisk {
         })
     }
 
-    /// Like `act`, for operations that have an effect even if they fail.
+    /// Runs one operation like `act`, but passes an injected error to it, for operations that have
+    /// an effect even if they fail.
     async fn act_or_fail<T>(
         &self,
         on: Operation,
@@ -152,7 +153,8 @@ impl MemoryDisk {
         answer
     }
 
-    /// Acts unless the handle is fenced off. For guards that are dropped.
+    /// Changes the state at once, unless the handle is fenced off. Guards call this when they are
+    /// dropped.
     fn release(&self, act: impl FnOnce(&mut DiskState)) {
         let mut state = self.state.lock();
         if state.incarnation == self.incarnation {
@@ -174,7 +176,6 @@ impl DiskState {
         self.incarnation += 1;
     }
 
-    /// Whether the disk is within its capacity.
     fn is_within_capacity(&self) -> bool {
         self.capacity.is_none_or(|capacity| self.tree.used() <= capacity)
     }

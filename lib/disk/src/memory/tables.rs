@@ -20,7 +20,7 @@ pub(super) struct Tables {
     batches: u64,
     flushed: u64,
     snapshots: BTreeMap<u64, usize>,
-    /// Rows that have old versions or are deleted, and so may be cleaned up.
+    /// The rows that have old versions or are deleted, and so may be cleaned up.
     with_old_versions: BTreeSet<(Name, Bytes)>,
     pub(super) is_open: bool,
     /// Whether a flush or a write failed. Then all writes fail until the families are opened again.
@@ -47,7 +47,7 @@ impl Tables {
     }
 
     /// The current rows of one family.
-    pub(super) fn all(&self, name: Name) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+    pub(super) fn current_rows(&self, name: Name) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         let rows = self.families[name].iter();
         rows.filter_map(|(key, versions)| Some((key, seen(versions, u64::MAX)?)))
     }

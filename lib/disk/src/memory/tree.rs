@@ -54,7 +54,8 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// A tree of its own with the same content, all of it durable. Adds its tables to `tables`.
+    /// Makes a deep copy of the tree in which everything is durable, and adds the copy's tables to
+    /// `tables`.
     pub(super) fn copy(&self, tables: &mut Vec<Weak<Mutex<Tables>>>) -> Tree {
         Tree { root: copy_folder(&self.root, tables), ..Tree::default() }
     }
@@ -75,8 +76,8 @@ impl Tree {
 
     /// The folder that holds the last part of `path`, and that part.
     pub(super) fn parent(&self, path: &str) -> Result<(FolderRef, String)> {
-        let all = parts(path)?;
-        let Some((name, above)) = all.split_last() else {
+        let path_parts = parts(path)?;
+        let Some((name, above)) = path_parts.split_last() else {
             return Err(fault(path, "find", "the disk's root has no name"));
         };
         match self.find(&above.join("/"))? {
@@ -186,13 +187,13 @@ impl Tree {
                 .iter()
                 .any(|(folder, name)| Arc::ptr_eq(folder, &change.folder) && *name == change.name);
             // A needed change that is not pending any more is durable already.
-            let first = change.needs.as_ref().is_none_or(|needed| {
+            let has_needed = change.needs.as_ref().is_none_or(|needed| {
                 kept.contains(&needed.id)
                     || !lost.iter().any(|(folder, name)| {
                         Arc::ptr_eq(folder, &needed.folder) && *name == needed.name
                     })
             });
-            if !is_cut_off && first && rng.coin() {
+            if !is_cut_off && has_needed && rng.coin() {
                 kept.insert(change.id);
                 change.apply();
             } else {

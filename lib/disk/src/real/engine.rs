@@ -22,7 +22,8 @@ pub(super) struct Engine {
     pub(super) buffers: WriteBufferManager,
     /// All databases that were opened. Some may be closed by now.
     databases: Mutex<Vec<Weak<DB>>>,
-    /// RocksDB takes no lock for a read-only database, whose files a second one could delete.
+    /// The databases that were opened read-only, by folder. RocksDB takes no lock for them, so a
+    /// second database in the same folder could delete their files.
     read_only: Mutex<BTreeMap<PathBuf, Weak<DB>>>,
 }
 
@@ -68,7 +69,7 @@ impl Engine {
     }
 
     pub(super) fn database(&self, dir: &str) -> DbOptions {
-        let mut db = self.on(DbOptions::default());
+        let mut db = self.with_common_options(DbOptions::default());
         db.create_if_missing(true);
         db.create_missing_column_families(true);
         db.set_env(&self.env);
@@ -95,7 +96,7 @@ impl Engine {
 
     pub(super) fn family(&self, name: &str) -> DbOptions {
         if name != ARCHIVE_FAMILY {
-            let mut family = self.on(DbOptions::default());
+            let mut family = self.with_common_options(DbOptions::default());
             // New rows have the highest keys. With small files, a compaction leaves most of the
             // older ones alone.
             family.set_target_file_size_base(2 << 20);
@@ -105,7 +106,7 @@ impl Engine {
         // numbers. The delay is 30 years, in seconds.
         let delayed = "bottommost_file_compaction_delay=946080000";
         let options = DbOptions::default().get_options_from_string(delayed);
-        let mut family = self.on(options.expect("RocksDB has this option"));
+        let mut family = self.with_common_options(options.expect("RocksDB has this option"));
         // No two of its files overlap, so RocksDB moves each to the last level without rewriting
         // it. That requires the same compression in both levels.
         family.set_num_levels(2);
@@ -114,7 +115,7 @@ impl Engine {
         family
     }
 
-    fn on(&self, mut family: DbOptions) -> DbOptions {
+    fn with_common_options(&self, mut family: DbOptions) -> DbOptions {
         let mut table = BlockBasedOptions::default();
         // A newer RocksDB may default to a format that the previous release cannot read.
         table.set_format_version(7);

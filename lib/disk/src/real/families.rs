@@ -49,8 +49,8 @@ pub(super) fn open(
     }
     // RocksDB always opens the default family. Without options here it would get larger buffers.
     let families = || {
-        let all = [DEFAULT_COLUMN_FAMILY_NAME].iter().chain(names);
-        all.map(|name| ColumnFamilyDescriptor::new(*name, engine.family(name)))
+        let all_names = [DEFAULT_COLUMN_FAMILY_NAME].iter().chain(names);
+        all_names.map(|name| ColumnFamilyDescriptor::new(*name, engine.family(name)))
     };
     let options = engine.database(dir);
     let opened = DB::open_cf_descriptors(&options, full, families());
@@ -115,9 +115,9 @@ impl ColumnFamilies for RealColumnFamilies {
     async fn reclaim(&self, deleted: DeletedRange) -> Result<bool> {
         let db = Arc::clone(&self.db);
         let info = Arc::clone(&self.info);
-        let DeletedRange { family: of, range: (from, to), is_for_good } = deleted;
+        let DeletedRange { family: family_id, range: (from, to), is_for_good } = deleted;
         run_blocking(move || {
-            let family = info.family(&db, of)?;
+            let family = info.family(&db, family_id)?;
             if info.open_snapshots.may_see_deleted() {
                 return Ok(false);
             }
@@ -127,7 +127,7 @@ impl ColumnFamilies for RealColumnFamilies {
             if is_for_good {
                 // Delete the range again. The first delete may have been compacted into one of the
                 // tables that are removed next, and would then be gone.
-                let again = Op::DeleteRange(of, from.clone(), to.clone());
+                let again = Op::DeleteRange(family_id, from.clone(), to.clone());
                 info.put(&db, &Batch { ops: vec![again] })?;
                 // Flush first: the removal of tables is durable at once, and must not be ahead of a
                 // write that moved the rows elsewhere.
@@ -140,7 +140,7 @@ impl ColumnFamilies for RealColumnFamilies {
             options.set_exclusive_manual_compaction(false);
             db.compact_range_cf_opt(family, Some(&from), Some(&to), &options);
             let tables = db.live_files().map_err(|error| info.error("list tables", &error))?;
-            Ok(is_compacted(&tables, info.names[of], (&from, &to)))
+            Ok(is_compacted(&tables, info.names[family_id], &from, &to))
         })
         .await
     }
@@ -163,7 +163,8 @@ impl ColumnFamilies for RealColumnFamilies {
         Arc::new(RealSnapshot::take(&self.db, &self.info))
     }
 
-    /// Links the table files, which never change, and copies the rest.
+    /// Exports the rows as a RocksDB checkpoint, which links the table files, since they never
+    /// change, and copies the rest.
     async fn export(&self, dir: &str) -> Result<()> {
         let db = Arc::clone(&self.db);
         let info = Arc::clone(&self.info);
@@ -178,12 +179,12 @@ impl ColumnFamilies for RealColumnFamilies {
 
 /// Whether a manual compaction of a key range has succeeded, which RocksDB's C interface does not
 /// tell. It leaves all tables of the range in one level below the first.
-fn is_compacted(tables: &[LiveFile], family: &str, (from, to): (&[u8], &[u8])) -> bool {
+fn is_compacted(tables: &[LiveFile], family: &str, from: &[u8], to: &[u8]) -> bool {
     let overlaps = |table: &&LiveFile| {
         table.column_family_name == family
             && table.start_key.as_deref().is_some_and(|first| first < to)
             && table.end_key.as_deref().is_some_and(|last| last > from)
     };
-    let levels = BTreeSet::from_iter(tables.iter().filter(overlaps).map(|table| table.level));
+    let levels: BTreeSet<_> = tables.iter().filter(overlaps).map(|table| table.level).collect();
     levels.len() <= 1 && !levels.contains(&0)
 }

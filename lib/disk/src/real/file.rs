@@ -18,8 +18,9 @@ const REWRITE_BYTES: usize = 1 << 20;
 /// An open file, which keeps track of its length. So only one handle may write to a file at a time.
 pub(super) struct RealFile {
     inner: Arc<Inner>,
-    /// Held by the blocking thread, so that an operation ends before the next begins.
-    turn: Arc<Mutex<()>>,
+    /// Serialises the writes. The blocking thread holds it, so that an operation ends before the
+    /// next one begins, even if its caller is dropped.
+    write_lock: Arc<Mutex<()>>,
 }
 
 struct Inner {
@@ -28,14 +29,14 @@ struct Inner {
     len: AtomicU64,
     /// Whether the file was truncated since the last sync. `fdatasync` may not make a new length
     /// durable.
-    is_cut: AtomicBool,
+    is_truncated: AtomicBool,
 }
 
 impl RealFile {
     pub(super) fn new(path: String, file: fs::File) -> io::Result<Self> {
         let len = AtomicU64::new(file.metadata()?.len());
-        let inner = Inner { path, file, len, is_cut: AtomicBool::new(false) };
-        Ok(RealFile { inner: Arc::new(inner), turn: Arc::default() })
+        let inner = Inner { path, file, len, is_truncated: AtomicBool::new(false) };
+        Ok(RealFile { inner: Arc::new(inner), write_lock: Arc::default() })
     }
 
     async fn act<T: Send + 'static>(
@@ -43,11 +44,11 @@ impl RealFile {
         doing: &'static str,
         act: impl FnOnce(&Inner) -> io::Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let guard = Arc::clone(&self.write_lock).lock_owned().await;
         let inner = Arc::clone(&self.inner);
         run_blocking(move || {
             let answer = act(&inner).map_err(|error| DiskError::io(&inner.path, doing, &error));
-            drop(turn);
+            drop(guard);
             answer
         })
         .await
@@ -113,9 +114,9 @@ impl Inner {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if self.is_cut.load(Ordering::Acquire) {
+        if self.is_truncated.load(Ordering::Acquire) {
             self.file.sync_all()?;
-            self.is_cut.store(false, Ordering::Release);
+            self.is_truncated.store(false, Ordering::Release);
             return Ok(());
         }
         self.file.sync_data()
@@ -123,7 +124,7 @@ impl Inner {
 
     fn truncate(&self, len: u64) -> io::Result<()> {
         if len < self.file.metadata()?.len() {
-            self.is_cut.store(true, Ordering::Release);
+            self.is_truncated.store(true, Ordering::Release);
             self.file.set_len(len)?;
         }
         self.len.store(len.min(self.len()), Ordering::Release);

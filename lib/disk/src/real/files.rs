@@ -128,18 +128,20 @@ fn replace(full: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut new = full.as_os_str().to_owned();
     new.push(".new");
     let new = PathBuf::from(new);
-    let written = (|| {
-        let mut file = fs::File::create(&new)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&new, full)
-    })();
+    let written = write_and_rename(&new, full, bytes);
     if written.is_err() {
         // The file may not exist, so an error does not matter.
         let _ = fs::remove_file(&new);
         return written;
     }
     sync_folder(full.parent().unwrap_or(full))
+}
+
+fn write_and_rename(temporary: &Path, target: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = fs::File::create(temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(temporary, target)
 }
 
 /// Turns the error for a missing file into an empty result.

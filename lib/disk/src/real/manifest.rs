@@ -21,9 +21,10 @@ use crate::{DiskError, Result};
 
 const BLOCK_BYTES: usize = 32 << 10;
 const HEAD_BYTES: usize = 7;
-/// A disk writes a sector of this size whole or not at all.
+/// The size of a disk sector in bytes. A sector is written whole or not at all.
 const SECTOR_BYTES: usize = 512;
-/// No valid record ends with this many zeros.
+/// The number of trailing zero bytes from which a record counts as torn. No valid record ends with
+/// that many.
 const ZEROS: usize = 8;
 
 /// Cuts off the torn end of the MANIFEST. `full` is the folder of the database, which may be new;
@@ -116,7 +117,11 @@ fn masked(crc: u32) -> u32 {
 }
 
 fn crc32c(bytes: &[u8]) -> u32 {
-    !bytes.iter().fold(!0, |crc, byte| TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
+    let mut crc: u32 = !0;
+    for byte in bytes {
+        crc = TABLE[usize::from(crc as u8 ^ byte)] ^ (crc >> 8);
+    }
+    !crc
 }
 
 const TABLE: [u32; 256] = table();

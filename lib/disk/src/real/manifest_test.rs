@@ -8,10 +8,10 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// A log with records of the given lengths, and the offset of each record.
 fn log(lengths: &[usize]) -> (Vec<u8>, Vec<usize>) {
-    log_of((1..).zip(lengths).map(|(number, length)| vec![number; *length]))
+    log_from_records((1..).zip(lengths).map(|(number, length)| vec![number; *length]))
 }
 
-fn log_of(records: impl IntoIterator<Item = Vec<u8>>) -> (Vec<u8>, Vec<usize>) {
+fn log_from_records(records: impl IntoIterator<Item = Vec<u8>>) -> (Vec<u8>, Vec<usize>) {
     let mut log = Vec::new();
     let mut starts = Vec::new();
     for mut rest in records {
@@ -81,7 +81,7 @@ fn a_record_without_one_of_its_sectors_is_cut_off_with_what_follows() {
 fn a_flipped_bit_cuts_nothing_off() {
     // The last byte of the log is zero, and is the only byte in its sector.
     let last = [vec![3; 191], vec![0]].concat();
-    let (whole, _) = log_of([vec![1; 100], vec![2; 200], last]);
+    let (whole, _) = log_from_records([vec![1; 100], vec![2; 200], last]);
     assert_eq!(whole.len() % SECTOR_BYTES, 1);
     for at in 0..whole.len() - 1 {
         let mut flipped = whole.clone();
@@ -106,7 +106,9 @@ async fn database(root: &Path) -> (PathBuf, usize) {
     for key in ["before", "behind"] {
         before = fs::metadata(manifest(&root.join("db"))).unwrap().len() as usize;
         let mut batch = Batch::default();
-        (0..NAMES.len()).for_each(|family| batch.put(family, key, "x"));
+        for family in 0..NAMES.len() {
+            batch.put(family, key, "x");
+        }
         families.write(batch).await.unwrap();
         families.flush().await.unwrap();
     }

@@ -123,7 +123,8 @@ async fn run_blocking<T: Send + 'static>(
     }
 }
 
-/// Runs a read like `run_blocking`, wrapped as the options say.
+/// Runs a read on a blocking thread, once the disk has a free slot for reads, and wrapped in
+/// [`Options::wrap_read`].
 async fn run_read<T: Send + 'static>(
     reads: &Reads,
     read: impl FnOnce() -> Result<T> + Send + 'static,
@@ -167,14 +168,16 @@ mod tests {
                     tokio::spawn(async move { disk.families(&format!("s/{n}/db"), &NAMES).await })
                 })
                 .collect();
-            let mut all = Vec::new();
+            let mut databases = Vec::new();
             for opened in opening {
-                all.push(opened.await.unwrap().unwrap());
+                databases.push(opened.await.unwrap().unwrap());
             }
             println!("round {round}: opened in {:?}", start.elapsed());
-            for families in &all {
+            for families in &databases {
                 let mut batch = Batch::default();
-                (0..6).for_each(|family| batch.put(family, "key", "value"));
+                for family in 0..6 {
+                    batch.put(family, "key", "value");
+                }
                 families.write(batch).await.unwrap();
                 families.flush().await.unwrap();
             }
@@ -214,12 +217,13 @@ mod tests {
         ];
         let snapshot = families.snapshot();
         for list in lists.iter().chain(&lists) {
-            let ranges = Vec::from_iter(list.iter().map(|(from, to)| (key(*from), key(*to))));
-            let rows_of = |(from, to): &(Vec<u8>, Vec<u8>)| {
+            let ranges: Vec<_> = list.iter().map(|(from, to)| (key(*from), key(*to))).collect();
+            let stored_rows = |(from, to): &(Vec<u8>, Vec<u8>)| {
                 let rows = stored.range(from.clone()..to.clone());
-                Vec::from_iter(rows.map(|(key, value)| (key.clone().into(), value.clone().into())))
+                rows.map(|(key, value)| (key.clone().into(), value.clone().into()))
+                    .collect::<Vec<_>>()
             };
-            let expected: Vec<Vec<(Bytes, Bytes)>> = ranges.iter().map(rows_of).collect();
+            let expected: Vec<Vec<(Bytes, Bytes)>> = ranges.iter().map(stored_rows).collect();
             assert!(snapshot.scan(0, ranges).await.unwrap() == expected);
         }
     }

@@ -19,8 +19,8 @@ pub struct Options {
     /// Wraps what a read does on another thread, for example to count its memory for the query that
     /// reads.
     pub wrap_read: fn(BlockingRead) -> BlockingRead,
-    /// Called inside a read before it allocates this many more bytes for rows. An error ends the
-    /// read.
+    /// A check that a read calls before it allocates more memory for rows, with the number of
+    /// bytes. An error ends the read.
     pub check_read: CheckRead,
 }
 

@@ -10,21 +10,24 @@ use rocksdb::{DBRawIterator, ErrorKind, ReadOptions, ReadTier};
 use super::CheckRead;
 use crate::{KeyRange, KeyValue, numbers_after};
 
-/// Before a seek, the iterator steps over at most so many rows, and so many bytes of them.
+/// The most rows that the iterator steps over before it seeks instead.
 const MAX_SKIPPED_ROWS: usize = 16;
+/// The most bytes of values that the iterator steps over before it seeks instead.
 const MAX_SKIPPED_BYTES: usize = 4 << 10;
 /// The work that a read may do on its caller's thread, counted as bytes that are copied. It takes
 /// about a millisecond.
 const MAX_INLINE_BYTES: usize = 1 << 20;
-/// What a seek, and a step to the next row, count towards it.
+/// The work of a seek, as the number of bytes that take as long to copy.
 const SEEK_BYTES: usize = 8 << 10;
+/// The work of a step to the next row, as the number of bytes that take as long to copy.
 const STEP_BYTES: usize = 256;
-/// The number of deleted rows in one place at which such a read gives up.
+/// The number of consecutive deleted rows at which a read on the caller's thread gives up.
 const MAX_INLINE_DELETED_ROWS: u64 = 1024;
-/// Rows are copied into buffers that they share. These grow to this size, or that of one row.
+/// The size in bytes to which the buffers grow that the copied rows share. A larger row gets a
+/// buffer of its own size.
 const MAX_BUFFER_BYTES: usize = 128 << 10;
 
-/// What a read may wait for.
+/// How far a read may go for its rows: only to memory, or to the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The read uses only the memtables and the block cache, and only for a short time.
@@ -55,11 +58,11 @@ impl Reach {
     /// The options of an iterator for these ranges.
     pub(super) fn options(self, ranges: &[KeyRange]) -> ReadOptions {
         let mut options = ReadOptions::default();
-        if let Some(least) = ranges.iter().map(|(from, _)| from).min() {
-            options.set_iterate_lower_bound(least.clone());
+        if let Some(lowest) = ranges.iter().map(|(from, _)| from).min() {
+            options.set_iterate_lower_bound(lowest.clone());
         }
-        if let Some(most) = ranges.iter().map(|(_, to)| to).max() {
-            options.set_iterate_upper_bound(most.clone());
+        if let Some(highest) = ranges.iter().map(|(_, to)| to).max() {
+            options.set_iterate_upper_bound(highest.clone());
         }
         if self == Reach::Memory {
             options.set_read_tier(ReadTier::BlockCache);
@@ -98,7 +101,8 @@ impl<'a> RangeReader<'a> {
         self.status().map(|()| rows)
     }
 
-    /// Returns the rows that cover some numbers. The range begins with their common prefix.
+    /// Returns the first row at or after each of the ascending `numbers`, each row once. The range
+    /// begins with the prefix that the rows' keys have in front of their numbers.
     pub(super) fn covering(
         &mut self,
         (prefix, to): &KeyRange,
@@ -128,7 +132,7 @@ impl<'a> RangeReader<'a> {
         self.status().map(|()| rows)
     }
 
-    /// The number of seeks that take as long as all reads so far.
+    /// The work of all reads so far, as the number of seeks that take as long.
     pub(super) fn work_in_seeks(&self) -> usize {
         self.work_bytes / SEEK_BYTES
     }

@@ -37,7 +37,7 @@ mod tests {
     async fn flushed_tables_count_under_their_family_while_they_are_open() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::open(dir.path().to_owned(), Options::default()).unwrap();
-        let mut all = Vec::new();
+        let mut databases = Vec::new();
         for folder in ["a", "b"] {
             let families = disk.families(folder, &NAMES).await.unwrap();
             let mut batch = Batch::default();
@@ -45,11 +45,11 @@ mod tests {
             families.write(batch).await.unwrap();
             assert_eq!(disk.table_bytes().await.unwrap().get("empty"), None);
             families.flush().await.unwrap();
-            all.push(families);
+            databases.push(families);
         }
         let both = disk.table_bytes().await.unwrap()["full"];
-        all.pop();
-        let one = disk.table_bytes().await.unwrap();
-        assert_eq!(one.into_iter().collect::<Vec<_>>(), [("full".to_owned(), both / 2)]);
+        databases.pop();
+        let remaining = disk.table_bytes().await.unwrap();
+        assert_eq!(remaining.into_iter().collect::<Vec<_>>(), [("full".to_owned(), both / 2)]);
     }
 }

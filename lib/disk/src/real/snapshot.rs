@@ -16,7 +16,8 @@ use crate::{
     numbered_keys,
 };
 
-/// A yield costs as much as a small read, so a thread reads for about 0.25 ms between two.
+/// The work, in seeks, after which a thread that reads from memory yields to other tasks. That is
+/// about 0.25 ms, since a yield costs as much as a small read.
 const SEEKS_PER_YIELD: usize = 32;
 
 thread_local! {
@@ -30,7 +31,8 @@ pub(super) struct RealSnapshot {
 /// Which rows of each range a read returns.
 enum Rows {
     All,
-    /// They are read once, so their blocks are not added to the cache.
+    /// At most this number of rows from the start of the range. They are read only once, so their
+    /// blocks are not added to the cache.
     First(usize),
     Covering(Arc<[u128]>),
 }
@@ -38,7 +40,8 @@ enum Rows {
 struct Version {
     snapshot: OwnedSnapshot,
     info: Arc<DatabaseInfo>,
-    /// The value from `OpenSnapshots::open`.
+    /// The number of batches that had deleted ranges when the snapshot was taken, as returned by
+    /// `OpenSnapshots::open`.
     deletes_before: u64,
 }
 
@@ -116,8 +119,8 @@ impl Snapshot for RealSnapshot {
         let version = Arc::clone(&self.version);
         run_blocking(move || {
             let db = version.snapshot.db();
-            let of = version.info.family(db, family)?;
-            Ok(db.get_approximate_sizes_cf(of, &[Range::new(&from, &to)]).iter().sum())
+            let handle = version.info.family(db, family)?;
+            Ok(db.get_approximate_sizes_cf(handle, &[Range::new(&from, &to)]).iter().sum())
         })
         .await
     }
@@ -164,7 +167,8 @@ impl Version {
     }
 }
 
-/// Identifies the database in lookups and errors.
+/// The folder, family names and shared state of one database, with which its operations look up
+/// families and describe errors.
 pub(super) struct DatabaseInfo {
     pub(super) dir: String,
     pub(super) names: &'static [&'static str],

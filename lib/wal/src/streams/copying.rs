@@ -35,10 +35,11 @@ const SCAN_INDEXES: u64 = 256;
 pub(super) struct CopyBatch {
     pub(super) reads: Vec<RecordRead>,
     segment: Position,
-    runs: Vec<(StreamId, Range<Index>)>,
+    ranges: Vec<(StreamId, Range<Index>)>,
 }
 
-/// The segment to copy from, if there is one that begins before `until`.
+/// The first position of the segment whose live records should be copied forward now, if there is
+/// such a segment before `until`. `bytes` is the size of the log.
 pub(super) fn due(
     state: &StreamsState,
     options: &Options,
@@ -64,16 +65,16 @@ impl CopyBatch {
         let mut looked = 0;
         while bytes < BATCH_COPY_BYTES && looked < BATCH_SCAN_INDEXES {
             let Some(from) = state.segments.segment_mut(segment) else { break };
-            let runs = from.take_runs(SCAN_INDEXES);
-            // The runs may be missing because an earlier copy was cancelled half way. Then look for
-            // them again.
-            if runs.is_empty() && (looked > 0 || !state.note_runs(segment)) {
+            let ranges = from.take_ranges(SCAN_INDEXES);
+            // The ranges may be missing because an earlier copy was cancelled half way. Then look
+            // for them again.
+            if ranges.is_empty() && (looked > 0 || !state.note_ranges(segment)) {
                 break;
             }
-            for (stream, indexes) in runs {
+            for (stream, indexes) in ranges {
                 looked += indexes.end.0 - indexes.start.0;
                 bytes += batch.add(state, stream, indexes.clone());
-                batch.runs.push((stream, indexes));
+                batch.ranges.push((stream, indexes));
             }
         }
         // Read in the order on disk, and each record only once.
@@ -91,7 +92,7 @@ impl CopyBatch {
             let Some(location) = stream.get(index) else { continue };
             let is_here = state
                 .segments
-                .of(location.position)
+                .containing(location.position)
                 .is_some_and(|segment| !location.is_lost() && segment.first == self.segment);
             if is_here {
                 bytes += location.size();
@@ -103,7 +104,9 @@ impl CopyBatch {
 
     pub(super) fn give_back(self, state: &mut StreamsState) {
         if let Some(segment) = state.segments.segment_mut(self.segment) {
-            self.runs.into_iter().for_each(|(stream, indexes)| segment.note_run(stream, indexes));
+            for (stream, indexes) in self.ranges {
+                segment.note_range(stream, indexes);
+            }
         }
     }
 }

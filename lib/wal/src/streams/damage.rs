@@ -24,8 +24,9 @@ pub enum Damage {
     /// A lost metadata value. Reading it is an error. An earlier value is not returned instead,
     /// because it may be an outdated vote.
     Metadata { stream: StreamId, key: MetadataKey },
-    /// The number of lost records of which nothing is known. The last operations of any stream may
-    /// be undone, and whole streams may be missing. This is reported at every start from then on.
+    /// Lost records of which nothing is known but their number. The last operations of any stream
+    /// may be undone, and whole streams may be missing. This is reported at every start from then
+    /// on.
     AnyStream { records: u64 },
 }
 

@@ -10,7 +10,8 @@ pub type Result<T> = std::result::Result<T, StreamError>;
 
 #[derive(Clone, Debug, Error)]
 pub enum StreamError {
-    /// The batch was not written. It may be tried again.
+    /// An error of the underlying segment log. If it was writing, the batch was not written, and
+    /// may be tried again.
     #[error(transparent)]
     Log(#[from] LogError),
     /// The log is full. The call may succeed after a purge.

@@ -14,14 +14,15 @@ const OP_BYTES: usize = 256;
 pub struct StreamsHandle {
     pub(super) requests: mpsc::UnboundedSender<StreamRequest>,
     pub(super) compactions: mpsc::Sender<oneshot::Sender<Result<()>>>,
-    /// The bytes of the queue. Each request holds its share, which bounds the channel.
+    /// The budget for the bytes in the queue. Each request holds its share, which bounds the
+    /// channel.
     pub(super) queue_bytes: Budget,
     pub(super) reader: StreamReader,
 }
 
 pub(super) struct StreamRequest {
     pub(super) op: StreamOp,
-    /// `None` for a lazy operation, for which no caller waits.
+    /// The channel for the result. It is `None` for a lazy operation, for which no caller waits.
     pub(super) answer: Option<oneshot::Sender<Result<()>>>,
     /// The request's share of the queue. A lazy operation returns it as soon as it is taken from
     /// the queue: it may stay unwritten until another operation needs a sync, and that one may be

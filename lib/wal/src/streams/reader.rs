@@ -52,7 +52,8 @@ impl StreamReader {
         self.state.read().streams.keys().copied().collect()
     }
 
-    /// The first and the next index; `None` if the stream does not exist.
+    /// The range from a stream's first index to its next one, or `None` if the stream does not
+    /// exist.
     pub fn bounds(&self, stream: StreamId) -> Option<Range<Index>> {
         let state = self.state.read();
         state.streams.get(&stream).map(|stream| stream.first()..stream.next())
@@ -139,7 +140,7 @@ pub(super) struct RecordRead {
 }
 
 impl RecordRead {
-    /// `None` if the record is lost.
+    /// Prepares the read of a record. Returns `None` if the record is lost.
     pub(super) fn new(
         state: &StreamsState,
         stream: StreamId,
@@ -150,12 +151,12 @@ impl RecordRead {
         if location.is_lost() {
             return None;
         }
-        let segment = state.segments.of(location.position)?;
+        let segment = state.segments.containing(location.position)?;
         let file = Arc::clone(&segment.file);
         Some(RecordRead { stream, index, epoch, location, file })
     }
 
-    /// The record's bytes, from the start of `bytes`; `None` if it is damaged.
+    /// Extracts the record's content from the start of `bytes`. Returns `None` if it is damaged.
     fn take(&self, bytes: &Bytes) -> Option<Bytes> {
         let record = record::parse(bytes)?;
         let (Item::Data { stream, index, .. } | Item::Copied { stream, index, .. }) =
@@ -163,9 +164,9 @@ impl RecordRead {
         else {
             return None;
         };
-        let is_it = Position::from(record.index) == self.location.position
+        let is_expected = Position::from(record.index) == self.location.position
             && (stream, index) == (self.stream, self.index);
-        is_it.then(|| record.payload.slice(HEAD_BYTES..))
+        is_expected.then(|| record.payload.slice(HEAD_BYTES..))
     }
 }
 
@@ -189,13 +190,11 @@ pub(super) async fn fetch(mut reads: &[RecordRead]) -> tributary_disk::Result<Ve
 /// The number of records, from the first on, that can be read together.
 fn together(reads: &[RecordRead]) -> usize {
     let begin = u64::from(reads[0].location.at);
-    let joins = |pair: &[RecordRead]| {
-        let before = &pair[0];
-        let next = &pair[1];
+    let is_near = |before: &RecordRead, next: &RecordRead| {
         let at = u64::from(next.location.at);
         Arc::ptr_eq(&before.file, &next.file)
             && (before.location.end()..=before.location.end() + GAP_BYTES).contains(&at)
             && next.location.end() - begin <= READ_BYTES
     };
-    1 + reads.windows(2).take_while(|pair| joins(pair)).count()
+    1 + reads.windows(2).take_while(|pair| is_near(&pair[0], &pair[1])).count()
 }

@@ -19,7 +19,7 @@
 
 use std::ops::Range;
 
-use super::records::batch_end::{BatchEnd, Run};
+use super::records::batch_end::{BatchEnd, RecordRange};
 use super::records::item::Item;
 use super::records::location::RecordLocation;
 use super::records::record_kind::RecordKind;
@@ -64,7 +64,7 @@ impl Replay {
         Replay { state, first, applied_below: first, previous_end: None, batch: Vec::new() }
     }
 
-    /// Adds a record. `None` if a log of streams cannot contain it.
+    /// Adds a record to the replay. Returns `None` if a log of streams cannot contain that record.
     fn take(&mut self, item: Item, location: RecordLocation) -> Option<()> {
         let is_table = matches!(item, Item::Table(_));
         if location.position == self.first && !is_table {
@@ -73,13 +73,17 @@ impl Replay {
         if let Item::Table(table) = &item {
             // A stream cannot have more records than there are positions before the table.
             let written = location.position.0;
-            table.rows.iter().all(|row| row.next.0 - row.first.0 <= written).then_some(())?;
+            if !table.rows.iter().all(|row| row.next.0 - row.first.0 <= written) {
+                return None;
+            }
         }
         let Item::BatchEnd(end) = item else {
             self.batch.push((item, location));
             return Some(());
         };
-        (end.from.0.checked_add(end.records()) == Some(location.position.0)).then_some(())?;
+        if end.from.0.checked_add(end.records()) != Some(location.position.0) {
+            return None;
+        }
         // The position before the batch held the end of the previous one. If that record is lost,
         // no data is.
         self.previous_end = end.from.0.checked_sub(1).map(Position);
@@ -94,7 +98,7 @@ impl Replay {
             if pending.from.0 + pending.records() != location.position.0 {
                 pending = BatchEnd::new(location.position);
             }
-            pending.note(item.run());
+            pending.note(item.record_range());
         }
         if pending.from.0 + pending.records() != next.0 {
             pending = BatchEnd::new(next);
@@ -130,36 +134,37 @@ impl Replay {
             losses.until = Position(positions.start.0 + unlisted);
         }
         let mut at = end.from.0;
-        for run in &end.runs {
+        for range in &end.ranges {
             let begin = at;
-            let behind = at + u64::from(run.records);
+            let behind = at + u64::from(range.records);
             let from = positions.start.0.max(begin);
             let to = positions.end.0.min(behind);
             if from < to {
-                self.lost_in_run(run, from - begin..to - begin, Position(from));
+                self.lost_in_range(range, from - begin..to - begin, Position(from));
             }
             at = behind;
         }
     }
 
-    /// Applies some lost records of a run, the first of which was at `position`.
-    fn lost_in_run(&mut self, run: &Run, records: Range<u64>, position: Position) {
+    /// Applies the effect of some lost records of a range, the first of which was at `position`.
+    /// `records` are their offsets within the range.
+    fn lost_in_range(&mut self, range: &RecordRange, records: Range<u64>, position: Position) {
         let state = &mut self.state;
-        let stream = run.stream;
-        match run.kind {
+        let stream = range.stream;
+        match range.kind {
             RecordKind::Data => {
                 state.losses.lost_since_table += records.end - records.start;
-                for index in records.map(|at| Index(run.index.0 + at)) {
+                for index in records.map(|at| Index(range.index.0 + at)) {
                     state.append(stream, index, RecordLocation::LOST, position);
                 }
             }
-            RecordKind::Truncate => state.truncate(stream, run.index, position),
-            RecordKind::Purge => state.purge(stream, run.index, position),
+            RecordKind::Truncate => state.truncate(stream, range.index, position),
+            RecordKind::Purge => state.purge(stream, range.index, position),
             RecordKind::Metadata => {
-                state.put_metadata(stream, MetadataKey(run.index.0 as u8), None, position);
+                state.put_metadata(stream, MetadataKey(range.index.0 as u8), None, position);
             }
             RecordKind::Drop => state.drop_stream(stream),
-            RecordKind::Table if position == self.first && run.index > Index(0) => {
+            RecordKind::Table if position == self.first && range.index > Index(0) => {
                 state.losses.unknown += 1;
                 state.losses.until = Position(position.0 + 1);
             }

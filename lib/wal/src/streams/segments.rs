@@ -21,7 +21,7 @@ pub(super) struct SegmentUsage {
     live_records: u64,
     pub(super) live_bytes: u64,
     /// The indexes that were written to this segment, by stream. Some of them may be dead.
-    runs: BTreeMap<StreamId, Vec<Range<Index>>>,
+    ranges: BTreeMap<StreamId, Vec<Range<Index>>>,
 }
 
 impl SegmentUsage {
@@ -33,37 +33,38 @@ impl SegmentUsage {
             has_table: false,
             live_records: 0,
             live_bytes: 0,
-            runs: BTreeMap::new(),
+            ranges: BTreeMap::new(),
         }
     }
 
-    /// Removes and returns some of `runs`, with at most `records` indexes.
-    pub(super) fn take_runs(&mut self, mut records: u64) -> Vec<(StreamId, Range<Index>)> {
+    /// Removes and returns some of the segment's index ranges, with at most `records` indexes in
+    /// all.
+    pub(super) fn take_ranges(&mut self, mut records: u64) -> Vec<(StreamId, Range<Index>)> {
         let mut taken = Vec::new();
         while records > 0
-            && let Some(mut stream_runs) = self.runs.first_entry()
+            && let Some(mut stream_ranges) = self.ranges.first_entry()
         {
-            let stream = *stream_runs.key();
-            let Some(run) = stream_runs.get_mut().last_mut() else {
-                stream_runs.remove();
+            let stream = *stream_ranges.key();
+            let Some(range) = stream_ranges.get_mut().last_mut() else {
+                stream_ranges.remove();
                 continue;
             };
-            let until = Index(run.end.0.min(run.start.0.saturating_add(records)));
-            records -= until.0 - run.start.0;
-            taken.push((stream, run.start..until));
-            run.start = until;
-            if run.is_empty() {
-                stream_runs.get_mut().pop();
+            let until = Index(range.end.0.min(range.start.0.saturating_add(records)));
+            records -= until.0 - range.start.0;
+            taken.push((stream, range.start..until));
+            range.start = until;
+            if range.is_empty() {
+                stream_ranges.get_mut().pop();
             }
         }
         taken
     }
 
-    pub(super) fn note_run(&mut self, stream: StreamId, indexes: Range<Index>) {
-        let runs = self.runs.entry(stream).or_default();
-        match runs.last_mut() {
+    pub(super) fn note_range(&mut self, stream: StreamId, indexes: Range<Index>) {
+        let ranges = self.ranges.entry(stream).or_default();
+        match ranges.last_mut() {
             Some(last) if last.end == indexes.start => last.end = indexes.end,
-            _ => runs.push(indexes),
+            _ => ranges.push(indexes),
         }
     }
 }
@@ -93,7 +94,7 @@ impl Segments {
         self.0.front().map_or(Position(0), |segment| segment.first)
     }
 
-    pub(super) fn of(&self, position: Position) -> Option<&SegmentUsage> {
+    pub(super) fn containing(&self, position: Position) -> Option<&SegmentUsage> {
         self.0.get(self.index_of(position)?)
     }
 
@@ -106,7 +107,7 @@ impl Segments {
         self.0.partition_point(|segment| segment.first <= position).checked_sub(1)
     }
 
-    pub(super) fn has_table(&mut self, position: Position) {
+    pub(super) fn note_table(&mut self, position: Position) {
         if let Some(segment) = self.usage_mut(position) {
             segment.has_table = true;
         }
@@ -116,7 +117,7 @@ impl Segments {
         if let Some(segment) = self.usage_mut(location.position) {
             segment.live_records += 1;
             segment.live_bytes += location.size();
-            segment.note_run(stream, index..index.next());
+            segment.note_range(stream, index..index.next());
         }
     }
 
@@ -137,9 +138,9 @@ impl Segments {
     /// The position up to which the log can be trimmed: the beginning of a segment that has a
     /// table, is not the last one with a table, and has no live records before it.
     pub(super) fn trimmable(&self) -> Option<Position> {
-        let most = self.last_removable()?;
+        let removable = self.last_removable()?;
         let dead = self.0.iter().take_while(|segment| segment.live_records == 0).count();
-        let to = self.0.range(1..=dead.min(most)).rev().find(|segment| segment.has_table)?;
+        let to = self.0.range(1..=dead.min(removable)).rev().find(|segment| segment.has_table)?;
         Some(to.first)
     }
 
@@ -151,8 +152,8 @@ impl Segments {
 
     /// The oldest segment with live records, if it can be removed once these are gone.
     pub(super) fn oldest_live(&self) -> Option<&SegmentUsage> {
-        let most = self.last_removable()?;
-        self.0.range(..most).find(|segment| segment.live_records > 0)
+        let removable = self.last_removable()?;
+        self.0.range(..removable).find(|segment| segment.live_records > 0)
     }
 
     pub(super) fn segment_mut(&mut self, first: Position) -> Option<&mut SegmentUsage> {

@@ -15,9 +15,10 @@ use tributary_disk::Files;
 
 /// The maximum number of operations in a batch.
 const BATCH_OPS: usize = 4096;
-/// A batch ends with the operation that reaches this size in bytes, or the size of a segment.
+/// The size of a batch in bytes: it ends with the operation that reaches this size, or the size of
+/// a segment.
 const BATCH_BYTES: usize = 8 << 20;
-/// The number of lazy operations that are worth a sync of their own.
+/// The number of waiting lazy operations at which they are written with a sync of their own.
 const LAZY_OPS: usize = 1024;
 /// The backoff after a failed copy, while there are no operations.
 const COPY_RETRY_BACKOFF: Duration = Duration::from_secs(1);
@@ -65,7 +66,7 @@ impl StreamsService {
         Ok((service, handle, recovered))
     }
 
-    /// How long it takes to write and sync the operations that wait.
+    /// The histogram of the time that it takes to write and sync a batch of operations.
     pub fn write_seconds(&self) -> Arc<Histogram> {
         self.write_seconds.clone()
     }
@@ -86,8 +87,11 @@ impl StreamsService {
                 }
                 () = sleep_until(self.next_copy), if copies => self.copy().await,
             }
-            let lazy = self.waiting.iter_mut().filter(|request| request.answer.is_none());
-            lazy.for_each(|request| request._permit = None);
+            for request in &mut self.waiting {
+                if request.answer.is_none() {
+                    request._permit = None;
+                }
+            }
             if self.is_due() {
                 self.write_all().await;
             }

@@ -19,7 +19,7 @@ use super::{
 use crate::MAX_RECORD_BYTES;
 use crate::record::HEAD_BYTES;
 
-/// The size of a record besides its bytes.
+/// The bytes that the headers add to each record of a stream on disk.
 pub(super) const RECORD_BYTES: usize = HEAD_BYTES + item::HEAD_BYTES;
 /// The maximum size of the record of an operation that may use reserved space.
 const SMALL_BYTES: u64 = (RECORD_BYTES + MAX_METADATA_BYTES) as u64;
@@ -56,7 +56,8 @@ pub(super) struct StagedBatch {
 }
 
 impl<'a> Staging<'a> {
-    /// `pending` lists earlier records that no batch's end lists yet.
+    /// Begins a batch for a log that has `bytes` and whose next position is `next`. `pending` lists
+    /// earlier records that no batch's end lists yet.
     pub(super) fn new(
         state: &'a StreamsState,
         options: &'a Options,
@@ -85,7 +86,7 @@ impl<'a> Staging<'a> {
         self.has_news = false;
     }
 
-    /// Writes the batch even if it only has a table.
+    /// Makes `finish` return the batch even if it only has a table.
     pub(super) fn require_write(&mut self) {
         self.has_news = true;
     }
@@ -231,11 +232,11 @@ impl<'a> Staging<'a> {
     }
 
     fn draft(&self, stream: StreamId) -> Option<Draft> {
-        let current = || {
-            let stream = self.state.streams.get(&stream)?;
-            Some(Draft { first: stream.first(), next: stream.next(), epoch: stream.epoch })
-        };
-        self.drafts.get(&stream).copied().unwrap_or_else(current)
+        if let Some(draft) = self.drafts.get(&stream) {
+            return *draft;
+        }
+        let stream = self.state.streams.get(&stream)?;
+        Some(Draft { first: stream.first(), next: stream.next(), epoch: stream.epoch })
     }
 
     /// Adds a purge. If `before` is beyond the next index, the stream continues there.
@@ -257,7 +258,7 @@ impl<'a> Staging<'a> {
         let begin = self.heads.len();
         item.encode(&mut self.heads);
         self.bytes += (HEAD_BYTES + self.heads.len() - begin + body.len()) as u64;
-        self.end.note(item.run());
+        self.end.note(item.record_range());
         self.pieces.push((self.heads.len(), body));
         self.items.push(item);
         self.next = Position(self.next.0 + 1);

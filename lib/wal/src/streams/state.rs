@@ -44,8 +44,7 @@ impl StreamsState {
             Item::Copied { stream, index, epoch } => {
                 // The stream may have been truncated after this record was first written, so the
                 // record does not show the current epoch.
-                let new = || Stream::new(*index, *epoch);
-                self.streams.entry(*stream).or_insert_with(new);
+                self.streams.entry(*stream).or_insert_with(|| Stream::new(*index, *epoch));
                 self.copied(*stream, *index, location);
             }
             Item::Truncate { stream, from } => self.truncate(*stream, *from, location.position),
@@ -55,7 +54,7 @@ impl StreamsState {
             }
             Item::Drop { stream } => self.drop_stream(*stream),
             Item::Table(table) => {
-                self.segments.has_table(location.position);
+                self.segments.note_table(location.position);
                 self.apply_table(table);
             }
             Item::BatchEnd(_) => {}
@@ -167,7 +166,9 @@ impl StreamsState {
     fn apply_table(&mut self, table: &Table) {
         let named: BTreeSet<StreamId> = table.rows.iter().map(|row| row.stream).collect();
         let gone: Vec<_> = self.streams.keys().filter(|id| !named.contains(id)).copied().collect();
-        gone.into_iter().for_each(|id| self.drop_stream(id));
+        for id in gone {
+            self.drop_stream(id);
+        }
         for row in &table.rows {
             self.check_epoch(row.stream, row.next, row.epoch);
             let Some(stream) = self.streams.get_mut(&row.stream) else { continue };
@@ -192,12 +193,14 @@ impl StreamsState {
     }
 
     fn free(&mut self, freed: Freed) {
-        freed.into_iter().for_each(|location| self.segments.free(location));
+        for location in freed {
+            self.segments.free(location);
+        }
     }
 
-    /// Finds all live records of a segment, and adds them to its runs. Returns whether there are
-    /// any.
-    pub(super) fn note_runs(&mut self, first: Position) -> bool {
+    /// Finds all live records of the segment that begins at `first`, and adds them to its index
+    /// ranges. Returns whether there are any.
+    pub(super) fn note_ranges(&mut self, first: Position) -> bool {
         let mut found = Vec::new();
         for (id, stream) in &self.streams {
             let placed = (stream.first().0..).map(Index).zip(stream.locations());
@@ -205,25 +208,27 @@ impl StreamsState {
                 !location.is_lost()
                     && self
                         .segments
-                        .of(location.position)
+                        .containing(location.position)
                         .is_some_and(|segment| segment.first == first)
             });
             found.extend(here.map(|(index, _)| (*id, index)));
         }
         let Some(segment) = self.segments.segment_mut(first) else { return false };
-        found.iter().for_each(|(id, index)| segment.note_run(*id, *index..index.next()));
+        for (id, index) in &found {
+            segment.note_range(*id, *index..index.next());
+        }
         !found.is_empty()
     }
 
     pub(super) fn table(&self) -> Table {
-        let row = |(id, stream): (&StreamId, &Stream)| TableRow {
+        let rows = self.streams.iter().map(|(id, stream)| TableRow {
             stream: *id,
             first: stream.first(),
             next: stream.next(),
             epoch: stream.epoch,
             metadata: stream.metadata.clone(),
-        };
-        Table { unknown: self.losses.unknown, rows: self.streams.iter().map(row).collect() }
+        });
+        Table { unknown: self.losses.unknown, rows: rows.collect() }
     }
 
     pub(super) fn table_bytes(&self) -> usize {
@@ -234,10 +239,10 @@ impl StreamsState {
         let mut damaged = Vec::new();
         for (id, stream) in &self.streams {
             let lost = stream.lost().into_iter();
-            damaged.extend(lost.map(|run| Damage::Records {
+            damaged.extend(lost.map(|range| Damage::Records {
                 stream: *id,
-                from: run.start,
-                to: run.end,
+                from: range.start,
+                to: range.end,
             }));
             let metadata = stream.metadata.iter().filter(|(_, value)| value.is_none());
             damaged.extend(metadata.map(|(key, _)| Damage::Metadata { stream: *id, key: *key }));
@@ -258,11 +263,11 @@ pub struct Usage {
     pub streams: usize,
     pub syncs: u64,
     pub ops: u64,
-    /// Appended records, without copies.
+    /// The number of records that were appended, not counting copies.
     pub records: u64,
     pub copied_records: u64,
     pub copied_bytes: u64,
-    /// Records that were found damaged when they were to be copied.
+    /// The number of records that were found damaged when they were to be copied forward.
     pub lost_records: u64,
 }
 

@@ -106,17 +106,17 @@ impl Stream {
 
     /// The ranges of lost records.
     pub(super) fn lost(&self) -> Vec<Range<Index>> {
-        let mut runs: Vec<Range<Index>> = Vec::new();
+        let mut ranges: Vec<Range<Index>> = Vec::new();
         for (index, location) in (self.first.0..).map(Index).zip(&self.locations) {
             if !location.is_lost() {
                 continue;
             }
-            match runs.last_mut() {
-                Some(run) if run.end == index => run.end = index.next(),
-                _ => runs.push(index..index.next()),
+            match ranges.last_mut() {
+                Some(range) if range.end == index => range.end = index.next(),
+                _ => ranges.push(index..index.next()),
             }
         }
-        runs
+        ranges
     }
 
     fn offset(&self, index: Index) -> Option<usize> {
@@ -134,7 +134,9 @@ mod tests {
 
     fn stream(first: u64, records: u64) -> Stream {
         let mut stream = Stream::new(Index(first), Position(0));
-        (0..records).for_each(|n| stream.push(location(n)));
+        for n in 0..records {
+            stream.push(location(n));
+        }
         stream
     }
 

@@ -17,19 +17,19 @@ use crate::record::{HEAD_BYTES, Payload};
 use crate::{Index, SegmentLog};
 use tributary_disk::Files;
 
-/// A segment of at least this size is closed early if the log has nearly no live records. Otherwise
-/// the dead records would stay until the segment is full.
+/// The size in bytes from which a segment is closed early if the log has nearly no live records.
+/// Otherwise the dead records would stay until the segment is full.
 const CLOSE_EARLY_BYTES: u64 = 1 << 20;
 /// The size in bytes up to which [`Streams::compact`] leaves the log as it is.
 const COMPACT_FROM_BYTES: u64 = 64 << 10;
-/// A log has nearly no live records if at most one in this many bytes is live.
+/// The threshold for "nearly no live records": at most one in this many bytes is live.
 const BYTES_PER_LIVE_BYTE: u64 = 16;
 
 pub struct Streams {
     log: SegmentLog,
     options: Options,
     state: Shared,
-    /// Lists the records that no batch's end lists yet.
+    /// The records that no batch's end lists yet. The end of the next batch will list them.
     pending: BatchEnd,
     /// The position after the last batch with operations. Later batches only had copies.
     written: Position,

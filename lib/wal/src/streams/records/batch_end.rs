@@ -2,31 +2,31 @@
 //! it is known what it was.
 //!
 //! ```text
-//!   from 8 · for each run: kind 1 · stream 4 · index 8 · records 4
+//!   from 8 · for each range: kind 1 · stream 4 · index 8 · records 4
 //! ```
 //!
-//! The runs cover the positions from `from` up to this record. These are the batch itself, and what
-//! is left of an earlier batch whose end was torn off.
+//! The ranges cover the positions from `from` up to this record. These are the batch itself, and
+//! what is left of an earlier batch whose end was torn off.
 
 use super::record_kind::RecordKind;
 use super::wire::{Put, Take};
 use crate::streams::{Index, Position, StreamId};
 
-/// Consecutive records of one kind. Only `Data` and `Copied` form runs of several records, which
+/// Consecutive records of one kind. Only `Data` and `Copied` form ranges of several records, which
 /// have contiguous indexes.
 ///
 /// `index` is the index in a truncate or purge, the key of a metadata value, or the number of
 /// streams in a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct RecordRange {
     pub(crate) kind: RecordKind,
     pub(crate) stream: StreamId,
     pub(crate) index: Index,
     pub(crate) records: u32,
 }
 
-impl Run {
-    fn goes_on_with(&self, next: &Run) -> bool {
+impl RecordRange {
+    fn goes_on_with(&self, next: &RecordRange) -> bool {
         matches!(self.kind, RecordKind::Data | RecordKind::Copied)
             && (self.kind, self.stream) == (next.kind, next.stream)
             && self.index.0 + u64::from(self.records) == next.index.0
@@ -36,33 +36,33 @@ impl Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BatchEnd {
     pub(crate) from: Position,
-    pub(crate) runs: Vec<Run>,
+    pub(crate) ranges: Vec<RecordRange>,
 }
 
 impl BatchEnd {
     pub(crate) fn new(from: Position) -> Self {
-        BatchEnd { from, runs: Vec::new() }
+        BatchEnd { from, ranges: Vec::new() }
     }
 
-    pub(crate) fn note(&mut self, run: Run) {
-        match self.runs.last_mut() {
-            Some(last) if last.goes_on_with(&run) && last.records < u32::MAX => last.records += 1,
-            _ => self.runs.push(run),
+    pub(crate) fn note(&mut self, range: RecordRange) {
+        match self.ranges.last_mut() {
+            Some(last) if last.goes_on_with(&range) && last.records < u32::MAX => last.records += 1,
+            _ => self.ranges.push(range),
         }
     }
 
-    /// The number of records in all runs.
+    /// The number of records in all ranges.
     pub(crate) fn records(&self) -> u64 {
-        self.runs.iter().map(|run| u64::from(run.records)).sum()
+        self.ranges.iter().map(|range| u64::from(range.records)).sum()
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.put_u64(self.from.0);
-        for run in &self.runs {
-            out.push(run.kind as u8);
-            out.put_u32(run.stream.0);
-            out.put_u64(run.index.0);
-            out.put_u32(run.records);
+        for range in &self.ranges {
+            out.push(range.kind as u8);
+            out.put_u32(range.stream.0);
+            out.put_u64(range.index.0);
+            out.put_u32(range.records);
         }
     }
 
@@ -73,7 +73,7 @@ impl BatchEnd {
             let stream = take.stream()?;
             let index = take.index()?;
             let records = take.u32()?;
-            end.runs.push(Run { kind, stream, index, records });
+            end.ranges.push(RecordRange { kind, stream, index, records });
         }
         Some(end)
     }
@@ -90,15 +90,15 @@ mod tests {
         let epoch = Position(0);
         let mut end = BatchEnd::new(Position(8));
         for index in [3, 4, 5, 7].map(Index) {
-            end.note(Item::Data { stream, index, epoch }.run());
+            end.note(Item::Data { stream, index, epoch }.record_range());
         }
-        end.note(Item::Drop { stream }.run());
+        end.note(Item::Drop { stream }.record_range());
         assert_eq!(end.records(), 5);
         let mut out = Vec::new();
         end.encode(&mut out);
         let pinned: &[u8] = &[
             8, 0, 0, 0, 0, 0, 0, 0, // from
-            1, 5, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, // three of one run
+            1, 5, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, // three in one range
             1, 5, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, //
             6, 5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0,
         ];

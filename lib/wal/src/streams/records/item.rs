@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 
-use super::batch_end::{BatchEnd, Run};
+use super::batch_end::{BatchEnd, RecordRange};
 use super::record_kind::RecordKind;
 use super::table::Table;
 use super::wire::{Put, Take};
@@ -60,8 +60,8 @@ pub(crate) enum Item {
 pub(crate) const HEAD_BYTES: usize = 21;
 
 impl Item {
-    /// Returns the run by which the end of a batch lists this record.
-    pub(crate) fn run(&self) -> Run {
+    /// The range of one record by which the end of a batch lists this record.
+    pub(crate) fn record_range(&self) -> RecordRange {
         let none = StreamId(0);
         let (stream, index) = match self {
             Item::Data { stream, index, .. } | Item::Copied { stream, index, .. } => {
@@ -75,7 +75,7 @@ impl Item {
             Item::Table(table) => (none, Index(table.rows.len() as u64)),
             Item::BatchEnd(_) => (none, Index(0)),
         };
-        Run { kind: self.kind(), stream, index, records: 1 }
+        RecordRange { kind: self.kind(), stream, index, records: 1 }
     }
 
     pub(crate) fn kind(&self) -> RecordKind {
@@ -115,7 +115,8 @@ impl Item {
         }
     }
 
-    /// `None` if this version does not write such a record.
+    /// Decodes the payload of a record. Returns `None` if this version does not write such a
+    /// record.
     pub(crate) fn parse(payload: &Bytes) -> Option<Item> {
         let mut take = Take(payload.clone());
         let kind = RecordKind::parse(take.u8()?)?;
@@ -140,8 +141,7 @@ impl Item {
             RecordKind::Table => Item::Table(Table::parse(&mut take)?),
             RecordKind::BatchEnd => Item::BatchEnd(BatchEnd::parse(&mut take)?),
         };
-        take.end()?;
-        Some(item)
+        take.is_empty().then_some(item)
     }
 }
 

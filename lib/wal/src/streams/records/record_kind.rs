@@ -17,7 +17,7 @@ pub(crate) enum RecordKind {
 impl RecordKind {
     pub(crate) fn parse(byte: u8) -> Option<Self> {
         use RecordKind::{BatchEnd, Copied, Data, Drop, Metadata, Purge, Table, Truncate};
-        let all = [Data, Copied, Truncate, Purge, Metadata, Drop, Table, BatchEnd];
-        all.into_iter().find(|kind| *kind as u8 == byte)
+        let kinds = [Data, Copied, Truncate, Purge, Metadata, Drop, Table, BatchEnd];
+        kinds.into_iter().find(|kind| *kind as u8 == byte)
     }
 }

@@ -72,7 +72,9 @@ impl Table {
             let first = take.index()?;
             let next = take.index()?;
             let epoch = take.position()?;
-            (first <= next).then_some(())?;
+            if first > next {
+                return None;
+            }
             rows.push(TableRow { stream, first, next, epoch, metadata: parse_metadata(take)? });
         }
         Some(Table { unknown, rows })

@@ -69,7 +69,7 @@ impl Take {
         self.0
     }
 
-    pub(crate) fn end(self) -> Option<()> {
-        self.0.is_empty().then_some(())
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 }

@@ -121,7 +121,9 @@ fn a_tail_torn_at_any_byte_keeps_whole_records() {
         ];
         let mut steps = vec![acked.clone()];
         let mut after = acked.clone();
-        torn.iter().for_each(|op| after.apply(op, &mut steps).unwrap());
+        for op in &torn {
+            after.apply(op, &mut steps).unwrap();
+        }
         assert!(expected.write(&mut streams, &torn).await);
         drop(streams);
         let file = path("log", Index(0));

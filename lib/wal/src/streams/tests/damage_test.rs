@@ -66,7 +66,9 @@ impl Log {
                     written.extend(records.map(|(index, record)| (stream.0, index, record)));
                 }
             }
-            streams.write(ops).await.unwrap().into_iter().for_each(|answer| answer.unwrap());
+            for answer in streams.write(ops).await.unwrap() {
+                answer.unwrap();
+            }
         };
         for ops in history() {
             write(&ops).await;
@@ -183,17 +185,17 @@ fn check_reported(seen: &Seen, recovered: &Recovered, when: &str) -> bool {
 
 /// Checks that everything without reported damage is unchanged.
 fn check_unchanged(log: &Log, seen: &Seen, when: &str) {
-    let expected = log.expected.0.iter().flat_map(|(stream, of)| {
-        let records = (of.first..).zip(of.records.iter().cloned());
+    let expected = log.expected.0.iter().flat_map(|(stream, contents)| {
+        let records = (contents.first..).zip(contents.records.iter().cloned());
         records.map(|(index, record)| (*stream, index, record))
     });
     let readable: BTreeSet<_> =
         expected.filter(|(stream, index, _)| !seen.lost.contains(&(*stream, *index))).collect();
     assert_eq!(seen.records, readable, "{when}");
-    for (stream, of) in &log.expected.0 {
-        let metadata = of.metadata.clone().into_iter();
+    for (stream, contents) in &log.expected.0 {
+        let metadata = contents.metadata.clone().into_iter();
         let metadata = metadata.filter(|(key, _)| !seen.lost_metadata.contains(&(*stream, *key)));
-        let frame = (of.first, of.next(), metadata.collect());
+        let frame = (contents.first, contents.next(), metadata.collect());
         assert_eq!(seen.frame[stream], frame, "{when}: stream {stream}");
     }
     assert_eq!(seen.frame.len(), log.expected.0.len(), "{when}");
@@ -242,7 +244,7 @@ fn is_last(item: &Item) -> bool {
 
 /// Damages several records in a row, including tables and the ends of batches.
 #[test]
-fn any_run_of_damaged_records_is_reported_and_gives_no_wrong_record() {
+fn any_range_of_damaged_records_is_reported_and_gives_no_wrong_record() {
     run(async {
         let log = Log::new().await;
         let mut by_stream = 0;

@@ -64,8 +64,8 @@ fn history(seed: u64) -> u64 {
 fn trouble(rng: &mut StdRng, disk: &MemoryDisk) {
     use Operation::{Append, Name, Open, Sync, SyncDir, Truncate};
     if rng.gen_bool(0.05) {
-        let all = [Append, Sync, Truncate, SyncDir, Open, Name];
-        let on = all[rng.gen_range(0..all.len())];
+        let operations = [Append, Sync, Truncate, SyncDir, Open, Name];
+        let on = operations[rng.gen_range(0..operations.len())];
         let times = rng.gen_range(1..4);
         disk.fail(Fault { times, ..Fault::nth(on, rng.gen_range(0..3)) });
     }
@@ -79,7 +79,8 @@ fn batch(rng: &mut StdRng, current: &Model, tried: &mut u64) -> Vec<StreamOp> {
     let mut ops = Vec::new();
     for _ in 0..rng.gen_range(1..5) {
         let stream = rng.gen_range(0..STREAMS);
-        let (first, next) = after.0.get(&stream).map_or((0, 0), |of| (of.first, of.next()));
+        let (first, next) =
+            after.0.get(&stream).map_or((0, 0), |contents| (contents.first, contents.next()));
         let near = rng.gen_range(first..=next + 2);
         let op = match rng.gen_range(0..100) {
             0..60 => {

@@ -78,9 +78,9 @@ impl Model {
                 if records.is_empty() {
                     return Ok(());
                 }
-                let of = self.0.entry(stream.0).or_insert(new);
-                if of.next() != first.0 {
-                    of.first = first.0;
+                let contents = self.0.entry(stream.0).or_insert(new);
+                if contents.next() != first.0 {
+                    contents.first = first.0;
                     steps.push(self.clone());
                 }
                 for record in records {
@@ -89,29 +89,29 @@ impl Model {
                 }
             }
             StreamOp::Truncate { stream, from } => {
-                let Some(of) = self.0.get_mut(&stream.0) else { return Ok(()) };
-                let Some(keep) = from.0.checked_sub(of.first) else {
+                let Some(contents) = self.0.get_mut(&stream.0) else { return Ok(()) };
+                let Some(keep) = from.0.checked_sub(contents.first) else {
                     let given = *from;
-                    let first = Index(of.first);
+                    let first = Index(contents.first);
                     return Err(StreamError::Purged { stream: *stream, given, first });
                 };
-                of.records.truncate(keep as usize);
+                contents.records.truncate(keep as usize);
             }
             StreamOp::Purge { stream, before } => {
-                let Some(of) = self.0.get_mut(&stream.0) else { return Ok(()) };
-                let before = before.0.clamp(of.first, of.next());
-                of.records.drain(..(before - of.first) as usize);
-                of.first = before;
+                let Some(contents) = self.0.get_mut(&stream.0) else { return Ok(()) };
+                let before = before.0.clamp(contents.first, contents.next());
+                contents.records.drain(..(before - contents.first) as usize);
+                contents.first = before;
             }
             StreamOp::Restart { stream, next } => {
                 let new = ModelStream { first: next.0, ..ModelStream::default() };
-                let of = self.0.entry(stream.0).or_insert(new);
-                if next.0 < of.first {
+                let contents = self.0.entry(stream.0).or_insert(new);
+                if next.0 < contents.first {
                     let given = *next;
-                    let first = Index(of.first);
+                    let first = Index(contents.first);
                     return Err(StreamError::Purged { stream: *stream, given, first });
                 }
-                of.records.clear();
+                contents.records.clear();
                 steps.push(self.clone());
                 self.0.get_mut(&stream.0).unwrap().first = next.0;
             }
@@ -128,22 +128,22 @@ impl Model {
         let mut model = Model::default();
         for stream in reader.streams() {
             let bounds = reader.bounds(stream).expect("it was listed");
-            let mut of = ModelStream { first: bounds.start.0, ..ModelStream::default() };
-            while of.next() < bounds.end.0 {
-                let from = Index(of.next());
+            let mut contents = ModelStream { first: bounds.start.0, ..ModelStream::default() };
+            while contents.next() < bounds.end.0 {
+                let from = Index(contents.next());
                 let page = reader.read(stream, from..bounds.end, page_bytes).await?;
                 assert!(!page.is_empty(), "stream {stream}: nothing at {from}");
                 for (index, record) in page {
-                    assert_eq!(index.0, of.next(), "stream {stream} has a gap");
-                    of.records.push(record);
+                    assert_eq!(index.0, contents.next(), "stream {stream} has a gap");
+                    contents.records.push(record);
                 }
             }
             for key in (0..=255).map(MetadataKey) {
                 if let Some(value) = reader.metadata(stream, key)? {
-                    of.metadata.insert(key.0, value);
+                    contents.metadata.insert(key.0, value);
                 }
             }
-            model.0.insert(stream.0, of);
+            model.0.insert(stream.0, contents);
         }
         Ok(model)
     }
@@ -182,8 +182,9 @@ impl Expected {
     /// nothing of it.
     pub(crate) fn dropped(&mut self, found: Model) -> std::result::Result<(), String> {
         if found != self.acked {
-            let whole = self.possible.last() == Some(&found);
-            whole.then_some(()).ok_or_else(|| format!("found {found:#?}"))?;
+            if self.possible.last() != Some(&found) {
+                return Err(format!("found {found:#?}"));
+            }
             self.settle(found)?;
         }
         Ok(())

@@ -48,8 +48,8 @@ fn bounds(reader: &StreamReader, stream: u32) -> Option<(u64, u64)> {
 
 async fn texts(reader: &StreamReader, stream: u32) -> Vec<String> {
     let model = Model::read(reader, 1 << 20).await.unwrap();
-    let of = model.0.get(&stream).map(|of| of.records.clone()).unwrap_or_default();
-    of.iter().map(|record| String::from_utf8(record.to_vec()).unwrap()).collect()
+    let records = model.0.get(&stream).map(|contents| contents.records.clone()).unwrap_or_default();
+    records.iter().map(|record| String::from_utf8(record.to_vec()).unwrap()).collect()
 }
 
 /// Reopens the log, and checks that nothing has changed.

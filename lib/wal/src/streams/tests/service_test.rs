@@ -53,7 +53,9 @@ async fn waiting_operations_share_a_sync() {
     for n in 0..10 {
         let writers =
             (0..64).map(|stream| running.handle.append(StreamId(stream), Index(n), record(n)));
-        join_all(writers).await.into_iter().for_each(|answer| answer.unwrap());
+        for answer in join_all(writers).await {
+            answer.unwrap();
+        }
     }
     let usage = running.handle.reader().usage();
     assert_eq!((usage.ops, usage.records), (640, 640));

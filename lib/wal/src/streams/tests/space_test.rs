@@ -120,7 +120,9 @@ fn a_full_log_refuses_appends_and_goes_on_once_something_is_purged() {
         // Metadata can still be written.
         for n in 0..200 {
             let answers = streams.write(&[put(1, 0, &format!("vote {n}"))]).await.unwrap();
-            answers.into_iter().for_each(|answer| answer.unwrap());
+            for answer in answers {
+                answer.unwrap();
+            }
             let again = streams.write(&[append(1, next, &[&record])]).await.unwrap().remove(0);
             assert!(matches!(again, Err(StreamError::Full { .. })));
         }
@@ -129,7 +131,9 @@ fn a_full_log_refuses_appends_and_goes_on_once_something_is_purged() {
         purged.unwrap();
         for _ in 0..next / 3 {
             let answers = streams.write(&[append(1, next, &[&record])]).await.unwrap();
-            answers.into_iter().for_each(|answer| answer.unwrap());
+            for answer in answers {
+                answer.unwrap();
+            }
             next += 1;
             assert!(disk.used_bytes() <= OPTIONS.max_bytes);
         }
@@ -154,7 +158,9 @@ fn metadata_can_always_be_written_to_a_full_log() {
         }
         for n in 0..6000 {
             let answers = streams.write(&[put(1, 0, &format!("vote {n}"))]).await.unwrap();
-            answers.into_iter().for_each(|answer| answer.unwrap());
+            for answer in answers {
+                answer.unwrap();
+            }
             while streams.is_copying_due() {
                 streams.copy().await.unwrap();
             }
