@@ -10,7 +10,8 @@ impl ShareDecisions {
 
 #[async_trait]
 pub trait DecisionRelay: Send + Sync + 'static {
-    /// An error is the reason why the relay cannot be reached. The decisions may then be published
-    /// or not.
+    /// Publishes an edge's tail sampling decisions, and returns those that the relay has for it. An
+    /// error is the reason why the relay cannot be reached. The decisions may or may not have been
+    /// published then.
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String>;
 }

@@ -16,7 +16,8 @@ pub enum ProducerMessage {
         watermark_ms: i64,
     },
     Batch(DeltaBatch),
-    /// Exemplars. They add nothing to the counters, so they may be sent again.
+    /// The producer's exemplars for this shard. They add nothing to the counters, so they may be
+    /// sent again.
     Exemplars {
         producer: ProducerId,
         payload: Bytes,
@@ -74,7 +75,7 @@ impl ProducerMessage {
         else {
             return None;
         };
-        Some(*watermark_ms).filter(|time_ms| *time_ms > i64::MIN)
+        if *watermark_ms == i64::MIN { None } else { Some(*watermark_ms) }
     }
 
     /// Replaces the watermark, if the message is of a kind that has one.

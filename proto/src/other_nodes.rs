@@ -11,21 +11,23 @@ use crate::ShardId;
 /// [`query`](crate::query).
 #[async_trait]
 pub trait OtherNodes: Send + Sync {
-    /// The shards of which this node has no replica that follows the others.
+    /// The shards for which this node has no caught-up replica, so that it has to read them through
+    /// other nodes.
     fn elsewhere(&self) -> Vec<ShardId>;
 
-    /// Asks few nodes that together have the shards. This returns soon, also if some do not
-    /// respond.
+    /// Sends `request` to as few nodes as together have the shards, and returns their responses. It
+    /// returns soon, even if some nodes do not respond.
     async fn find(&self, shards: Vec<ShardId>, request: Bytes) -> FoundNodes;
 
-    /// The longest round trip to another node that runs, if there is any.
+    /// The longest round trip to another node that is up, if there is any.
     fn round_trip(&self) -> Option<Duration>;
 
-    /// Asks each other node for the shards that it leads. Returns the responses of those whose
-    /// replicas have all that the ones of this node have.
+    /// Sends `request` to each other node for the shards that it leads. Returns the responses of
+    /// those nodes whose replicas have applied at least as much as this node's.
     async fn share(&self, request: Bytes) -> Vec<NodeResponse>;
 
-    /// Asks a node that was found. Its response may take long.
+    /// Sends a further request about `shards` to a node that [`OtherNodes::find`] has returned. The
+    /// response may take long.
     async fn ask(&self, node: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String>;
 
     /// Reports that a node sent a response that cannot be decoded or does not fit the request.
@@ -38,7 +40,7 @@ pub struct FoundNodes {
     pub parts: Vec<NodeResponse>,
     /// The shards for which no node has responded.
     pub missing: Vec<ShardId>,
-    /// Why.
+    /// Why no node has responded for the `missing` shards.
     pub reason: String,
 }
 

@@ -8,15 +8,15 @@ use crate::link::{ElectReplicas, ElectedReplica, ElectedReplicas};
 
 #[async_trait]
 pub trait ReplicaElector: Send + Sync + 'static {
-    /// The response has one element for each candidate. An error is the reason why the cores cannot
-    /// decide now.
+    /// Asks the cores which replica is elected for each candidate's HA pair. The response has one
+    /// element for each candidate. An error is the reason why the cores cannot decide now.
     async fn elect(&self, request: ElectReplicas) -> Result<ElectedReplicas, String>;
 }
 
 impl ElectedReplica {
-    /// The age at which the next request of the elected replica renews its election.
+    /// The age of an election at which the next request of the elected replica renews it.
     pub const RENEW_AFTER: Duration = Duration::from_secs(15);
-    /// The age at which another replica can take over.
+    /// The age of an election at which another replica can take over.
     pub const FAILOVER_AFTER: Duration = Duration::from_secs(30);
 
     /// The time since the election was last renewed.

@@ -15,8 +15,9 @@ pub trait Shards: Send + Sync + 'static {
     /// or may not be applied.
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError>;
 
-    /// Proposes a run of consecutive batches at once, in order. Returns the responses to all of them,
-    /// or none if batches have to be proposed one by one, as by default.
+    /// Proposes a batch range, that is, consecutive batches of one producer, at once and in order.
+    /// Returns the responses to all of them, or none if batches have to be proposed one by one, as
+    /// by default.
     async fn propose_run(
         &self,
         _shard: ShardId,
@@ -30,8 +31,8 @@ pub trait Shards: Send + Sync + 'static {
         false
     }
 
-    /// How far a shard was at its latest acknowledgement. The default is that of a shard without a
-    /// backup, which is never rebuilt.
+    /// A shard's timeline, log length and backup progress as of its latest acknowledgement. The
+    /// default is that of a shard without a backup, which is never rebuilt.
     fn progress(&self, _shard: ShardId) -> ShardProgress {
         ShardProgress::default()
     }

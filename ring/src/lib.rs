@@ -25,7 +25,7 @@ pub struct Ring<'a> {
     cores: &'a Cores,
     /// The ids of the cores, placed by their names: a core whose disk was lost gets a new id, but
     /// the same shards.
-    ring: StaticHashRing<'static, Name, u64, Bytes>,
+    ring: StaticHashRing<'static, Name, u64, StableHasher>,
 }
 
 impl<'a> Ring<'a> {
@@ -33,14 +33,15 @@ impl<'a> Ring<'a> {
         let nodes = cores
             .iter()
             .map(|(id, core)| Node::new(Name(core.name.clone())).value(*id).quantity(POSITIONS));
-        Ring { cores, ring: StaticHashRing::new(Bytes, nodes) }
+        Ring { cores, ring: StaticHashRing::new(StableHasher, nodes) }
     }
 
     /// The replicas of each shard, in the order in which they should lead it. All cores are first
     /// about equally often.
     pub fn placement(&self, shards: u16) -> Vec<Vec<u64>> {
         let mut leaderships = BTreeMap::<u64, usize>::new();
-        let place = |shard| {
+        let mut placement = Vec::with_capacity(shards.into());
+        for shard in 0..shards {
             let mut replicas = self.replicas(ShardId(shard));
             if let Some(leader) =
                 (0..replicas.len()).min_by_key(|at| leaderships.get(&replicas[*at]))
@@ -48,9 +49,9 @@ impl<'a> Ring<'a> {
                 replicas.swap(0, leader);
                 *leaderships.entry(replicas[0]).or_default() += 1;
             }
-            replicas
-        };
-        (0..shards).map(place).collect()
+            placement.push(replicas);
+        }
+        placement
     }
 
     /// The ids of the cores that hold a shard. They are fewer than [`REPLICAS`] if the cluster has
@@ -79,9 +80,10 @@ struct Name(String);
 
 struct Place(ShardId);
 
-/// Hashes explicit bytes. The hashes of the standard library's types may change with its version.
+/// The hash function of the ring, which hashes explicit bytes with XXH3. The hashes of the standard
+/// library's types may change with its version.
 #[derive(Clone, Copy, Debug)]
-struct Bytes;
+struct StableHasher;
 
 impl Hash for Name {
     fn hash<H: Hasher>(&self, state: &mut H) {
@@ -95,7 +97,7 @@ impl Hash for Place {
     }
 }
 
-impl RingHash for Bytes {
+impl RingHash for StableHasher {
     fn hash_item<T: Hash>(&self, item: &T) -> u64 {
         let mut hasher = Xxh3::new();
         item.hash(&mut hasher);
@@ -154,12 +156,16 @@ mod tests {
             let replicas = ring.replicas(ShardId(shard));
             let zones: BTreeSet<_> = replicas.iter().map(|id| &six[id].zone).collect();
             assert_eq!(zones.len(), REPLICAS, "shard {shard}");
-            names(&six, shard).into_iter().for_each(|name| *held.entry(name).or_default() += 1);
+            for name in names(&six, shard) {
+                *held.entry(name).or_default() += 1;
+            }
         }
         assert!(held.values().all(|held| (16..=48).contains(held)), "{held:?}");
         assert!((0..SHARDS).all(|shard| names(&cores(2), shard).len() == 2));
         let mut one_zone = cores(5);
-        one_zone.values_mut().for_each(|core| core.zone.clear());
+        for core in one_zone.values_mut() {
+            core.zone.clear();
+        }
         assert!((0..SHARDS).all(|shard| names(&one_zone, shard).len() == REPLICAS));
     }
 

@@ -17,13 +17,15 @@ pub struct BackupState {
     pub began_ms: i64,
     /// When the cluster metadata was last uploaded. It is zero until then.
     pub metadata_ms: i64,
-    /// The CA in that upload, and the fingerprint of the key that has encrypted it.
+    /// The hash of the CA in the last upload of the cluster metadata.
     pub ca: Option<Fingerprint>,
+    /// The fingerprint of the key that has encrypted the last upload of the cluster metadata.
     pub key: String,
     /// The shards whose tables are in the bucket.
     pub shards: BTreeMap<u16, ShardBackup>,
-    /// These count the requests to upload all tables, and to verify the backup.
+    /// The number of the latest request to upload the tables of all shards.
     pub tables_round: u64,
+    /// The number of the latest request to verify the backup.
     pub verification_round: u64,
     /// The verification that is under way, or else the last one.
     pub verification: Verification,
@@ -37,11 +39,14 @@ pub struct ShardBackup {
     pub timeline: Timeline,
     /// The number of entries that can be restored from the bucket.
     pub entries: u64,
-    /// The bucket has all entries that were applied at this time.
+    /// The time up to which the backup is complete: the bucket has all entries that were applied by
+    /// then.
     pub complete_ms: i64,
-    /// When the latest tables were exported, by which core, and for which round.
+    /// When the shard's latest tables were exported.
     pub tables_ms: i64,
+    /// The id of the core that has exported the latest tables.
     pub tables_core: u64,
+    /// The round of requests for which the latest tables were exported.
     pub tables_round: u64,
 }
 
@@ -62,19 +67,21 @@ pub struct Verification {
     pub problems: Vec<String>,
 }
 
-/// The entries of a shard from `first` up to, but not including, `end`.
+/// The entries of a shard's log that were uploaded: those from `first` up to, but not including,
+/// `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UploadedEntries {
     pub timeline: Timeline,
     pub first: u64,
     pub end: u64,
-    /// The time at which these were all applied entries, if they were.
+    /// A time at which the shard had applied no entries beyond these, if there was one.
     pub complete_ms: Option<i64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupChange {
-    /// Forgets the progress, if the bucket holds another backup than before.
+    /// Begins a backup, and forgets the progress so far, if the bucket holds another backup than
+    /// before.
     BeginBackup {
         now_ms: i64,
     },
@@ -86,8 +93,8 @@ pub enum BackupChange {
     LogUploaded {
         shards: BTreeMap<u16, UploadedEntries>,
     },
-    /// With `skips_log`, the uploads of the log continue after these tables, since no core has the
-    /// entries in front of them.
+    /// Records that the tables of a shard were uploaded. With `skips_log`, the uploads of the log
+    /// continue after these tables, since no core has the entries in front of them.
     TablesUploaded {
         shard: u16,
         tables: ShardBackup,
@@ -121,7 +128,8 @@ impl BackupState {
         self.all_shards(membership).map(|backup| Some(backup?.complete_ms)).min()?
     }
 
-    /// A change for another backup than `id`, or for an earlier timeline, has no effect.
+    /// Applies a change to the backup with this `id`. A change for another backup than the present
+    /// one, or for an earlier timeline, has no effect, except that `BeginBackup` switches to it.
     pub(crate) fn apply(&mut self, id: u64, change: BackupChange, membership: &Membership) {
         match change {
             BackupChange::BeginBackup { now_ms } if id != self.id => {
@@ -137,7 +145,8 @@ impl BackupState {
             BackupChange::LogUploaded { shards } => {
                 for (shard, UploadedEntries { timeline, first, end, complete_ms }) in shards {
                     if let Some(known) = self.shards.get_mut(&shard)
-                        && [known.timeline, membership.timeline_of(shard)] == [timeline; 2]
+                        && known.timeline == timeline
+                        && membership.timeline_of(shard) == timeline
                         && first <= known.entries
                     {
                         known.entries = known.entries.max(end);

@@ -13,15 +13,17 @@ use crate::rejection::Rejection;
 pub enum CaChange {
     /// Begins a rotation, unless another change came first.
     RotateCa { from: Option<TrustedCas>, to: TrustedCas },
-    /// Says that the node with this public key has saved a CA, and has certificates of it.
+    /// Records that the node with the public key `key` has saved the CA `ca`, and has certificates
+    /// from it.
     ConfirmCa { key: String, ca: Fingerprint },
-    /// Ends the trust in the previous CA. Nothing may still need it, except edges with `force`.
+    /// Ends the trust in the previous CA. It is rejected while a node or the backup still needs
+    /// that CA. With `force`, only the cores and the backup count.
     WithdrawCa { previous: Fingerprint, force: bool },
 }
 
 impl ClusterMetadata {
     /// The names of the nodes that still need the previous CA, and `backup` if a restore would.
-    /// The members are the cores that are not lost.
+    /// With `only_members`, the only nodes that count are the cores that are not lost.
     pub fn needing_previous_ca(&self, only_members: bool) -> Vec<String> {
         let Some(TrustedCas { current, previous: Some(_) }) = self.membership.trusted_cas else {
             return Vec::new();
@@ -31,12 +33,15 @@ impl ClusterMetadata {
             self.membership
                 .cores
                 .iter()
-                .any(|(id, of)| of.key == key && !self.membership.is_lost(*id))
+                .any(|(id, core)| core.key == key && !self.membership.is_lost(*id))
         };
         let nodes = nodes.filter(|(_, node)| !only_members || is_member(&node.key));
         let has_backup = self.membership.staying().any(|(_, core)| !core.backup_url.is_empty());
-        let backup = (has_backup && self.backup.ca != Some(current)).then(|| "backup".into());
-        nodes.map(|(name, _)| name.to_string()).chain(backup).collect()
+        let mut names: Vec<_> = nodes.map(|(name, _)| name.to_string()).collect();
+        if has_backup && self.backup.ca != Some(current) {
+            names.push("backup".into());
+        }
+        names
     }
 
     /// Undoes a rotation whose private key a backup lacks, and returns whether there was one. The
@@ -59,12 +64,16 @@ impl ClusterMetadata {
             }
             CaChange::RotateCa { to, .. } => {
                 self.membership.trusted_cas = Some(to);
-                let nodes = Arc::make_mut(&mut self.registrations).nodes.values_mut();
-                nodes.for_each(|node| node.ca = None);
+                for node in Arc::make_mut(&mut self.registrations).nodes.values_mut() {
+                    node.ca = None;
+                }
             }
             CaChange::ConfirmCa { key, ca } if trusted.is_some_and(|cas| cas.current == ca) => {
-                let nodes = Arc::make_mut(&mut self.registrations).nodes.values_mut();
-                nodes.filter(|node| node.key == key).for_each(|node| node.ca = Some(ca));
+                for node in Arc::make_mut(&mut self.registrations).nodes.values_mut() {
+                    if node.key == key {
+                        node.ca = Some(ca);
+                    }
+                }
             }
             CaChange::WithdrawCa { previous, force }
                 if trusted.is_some_and(|cas| cas.previous == Some(previous)) =>

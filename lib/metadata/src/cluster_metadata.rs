@@ -26,7 +26,8 @@ use crate::topology::Topology;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
     pub membership: Membership,
-    /// The large parts are shared, since the state is copied after each entry.
+    /// The tenants and their API keys. Like the other large parts it is behind an `Arc`, since the
+    /// whole metadata is cloned after each entry.
     pub tenant_registry: Arc<TenantRegistry>,
     pub registrations: Arc<Registrations>,
     pub rollout: Arc<Rollout>,
@@ -40,17 +41,19 @@ pub struct ClusterMetadata {
     pub losses: Arc<Losses>,
     pub audit: Arc<AuditLog>,
     pub sign_outs: Arc<SignOuts>,
-    /// `None` before the first entry, since format level 1 has no log.
+    /// The log of deletes for the edges' local copies. It is `None` before its first entry, since
+    /// format level 1 has no such log.
     pub deletes: Option<Arc<DeleteLog>>,
 }
 
-/// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one
-/// step further.
+/// The committed members of a Raft group, as its leader has reported them. The Raft group may have
+/// made one more change since.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// The timeline, and the length of the log with the entry of this membership. They put the
+    /// The timeline in which this membership was committed. Together with `entries`, it puts the
     /// reports in order.
     pub timeline: Timeline,
+    /// The length of the log up to and including the entry of this membership.
     pub entries: u64,
     pub voters: BTreeSet<u64>,
     pub learners: BTreeSet<u64>,
@@ -59,8 +62,8 @@ pub struct Placement {
 /// The cluster's record of an edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeMember {
-    /// The name in its certificate. Each edge id belongs to the name that used it first: another
-    /// one has a copy of that edge's data folder.
+    /// The name in the edge's certificate. Each edge id belongs to the name that used it first:
+    /// another name with that id has a copy of that edge's data folder.
     pub name: PeerName,
     pub region: String,
     pub levels: Levels,
@@ -82,8 +85,8 @@ impl EdgeMember {
         self.signed_off_ms.is_some_and(|at_ms| at_ms + Self::EXPIRES_AFTER_MS <= now_ms)
     }
 
-    /// Cores also have an edge, for their own metrics and for the spans that are sent to them.
-    /// Queries do not wait for it.
+    /// Whether this is the built-in edge of a core, for its own metrics and for the spans that are
+    /// sent to it. Queries do not wait for such an edge.
     pub fn is_core(&self) -> bool {
         self.name.is_core()
     }
@@ -93,18 +96,13 @@ impl ClusterMetadata {
     /// The state of a new cluster, in which each replica is where it should be.
     pub fn first(membership: Membership) -> Self {
         let topology = Topology::new(Arc::new(membership.clone()));
-        let place = |(id, voters): (&RaftGroupId, &Vec<u64>)| {
+        let mut placements = BTreeMap::new();
+        for (id, voters) in &topology.voters {
             let learners =
                 topology.holders(*id).into_iter().filter(|core| !voters.contains(core)).collect();
-            (
-                *id,
-                Placement {
-                    voters: voters.iter().copied().collect(),
-                    learners,
-                    ..Placement::default()
-                },
-            )
-        };
+            let voters = voters.iter().copied().collect();
+            placements.insert(*id, Placement { voters, learners, ..Placement::default() });
+        }
         let default_retention = Some(membership.settings.retention.into());
         let has_collector_defaults = membership.level >= Levels::METRIC_VIEWS;
         let tenant_registry =
@@ -112,10 +110,12 @@ impl ClusterMetadata {
         let mut state = ClusterMetadata {
             membership,
             tenant_registry: Arc::new(tenant_registry),
-            placements: topology.voters.iter().map(place).collect(),
+            placements,
             ..ClusterMetadata::default()
         };
-        topology.membership.cores.values().for_each(|core| state.note_first_core(core));
+        for core in topology.membership.cores.values() {
+            state.note_first_core(core);
+        }
         state
     }
 
@@ -137,8 +137,8 @@ impl ClusterMetadata {
         self.placements.get(&shard.into()).is_some_and(|placement| placement.voters.contains(&core))
     }
 
-    /// The metadata without what changes all the time, or at the will of any user. Each change of
-    /// the rest is uploaded at once.
+    /// A copy of the metadata without the parts that change all the time, or that any user can
+    /// change. The backup uploads each change of what remains at once.
     pub fn for_backup(&self) -> Self {
         let mut audit = AuditLog::clone(&self.audit);
         audit.sections.retain(|owner, _| *owner == AuditOwner::Operators);
@@ -157,24 +157,31 @@ impl ClusterMetadata {
         self.deletes.clone().unwrap_or_else(|| DeleteLog::new(self.membership.generation).into())
     }
 
-    /// What an edge may have sent lately.
+    /// The feed of an edge, that is, what it may have sent lately, limited to its scope.
     pub fn feed(&self, edge: EdgeId) -> Arc<Feed> {
         let id = edge.to_string();
-        let region = || self.edges.get(&id).map_or("", |edge| &edge.region);
-        let feed =
-            self.feeds.get(&id).cloned().unwrap_or_else(|| Feed::unreported(region()).into());
-        self.scope_of(edge).map(|scope| feed.within(scope).into()).unwrap_or(feed)
+        let feed = match self.feeds.get(&id) {
+            Some(feed) => feed.clone(),
+            None => Feed::unreported(self.edges.get(&id).map_or("", |edge| &edge.region)).into(),
+        };
+        match self.scope_of(edge) {
+            Some(scope) => feed.within(scope).into(),
+            None => feed,
+        }
     }
 
-    /// The cores register each id before its first message. So an unknown one was forgotten, perhaps
-    /// with requests under way, and has no tenants.
+    /// The scope that limits what an edge may send, or `None` if it may send anything. The cores
+    /// register each id before its first message, so an unknown one was forgotten, perhaps with
+    /// requests under way. It gets a scope without tenants, if any node has a scope.
     pub fn scope_of(&self, edge: EdgeId) -> Option<&EdgeScope> {
         static NO_TENANTS: EdgeScope =
             EdgeScope { tenants: Some(BTreeSet::new()), labels: BTreeMap::new(), max_rate: 0 };
-        let has_scopes = || self.registrations.nodes.values().any(|node| node.scope.is_some());
         match self.edges.get(&edge.to_string()) {
             Some(member) => self.registrations.scope_of(&member.name),
-            None => has_scopes().then_some(&NO_TENANTS),
+            None if self.registrations.nodes.values().any(|node| node.scope.is_some()) => {
+                Some(&NO_TENANTS)
+            }
+            None => None,
         }
     }
 

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-/// The size of all deletes in the log, in bytes. Most take about 200.
+/// The most bytes that all deletes in the log may take. Most take about 200 each.
 const MAX_BYTES: usize = 256 << 10;
 
-/// Deletes are numbered in the order in which they were ordered. The upper half of a number is the
-/// generation of the cluster, since a restore begins a new log.
+/// The latest deletes of series, numbered in the order in which they were requested. The upper half
+/// of a number is the generation of the cluster, since a restore begins a new log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteLog {
     /// The number of the oldest delete that is kept.
     pub(crate) first: u64,
-    /// Each is as `DeleteRequest::encode` writes it.
+    /// The deletes that are kept, oldest first, each encoded by `DeleteRequest::encode`.
     pub(crate) requests: Vec<Bytes>,
 }
 
@@ -52,7 +52,9 @@ mod tests {
     #[test]
     fn reader_learns_that_it_has_missed_deletes() {
         let mut log = DeleteLog::default();
-        (0..3).for_each(|_| log.add(vec![0; MAX_BYTES / 2].into()));
+        for _ in 0..3 {
+            log.add(vec![0; MAX_BYTES / 2].into());
+        }
         let found = [0, 1, 3, 4].map(|number| log.since(number).map(<[_]>::len));
         assert_eq!(found, [None, Some(2), Some(0), Some(0)]);
 

@@ -172,8 +172,8 @@ stored_field!(
         messages::Departure::Lost => Departure::Lost,
     })
 );
-stored_field!(Losses as Vec<messages::DataLoss>, |losses| losses.0.to_field(), |all| {
-    Field::from_field(all).map(Losses)
+stored_field!(Losses as Vec<messages::DataLoss>, |losses| losses.0.to_field(), |stored| {
+    Field::from_field(stored).map(Losses)
 });
 stored_field!(
     LossCause as i32,

@@ -74,8 +74,7 @@ fn every_flipped_bit_is_noticed() {
 /// The kind of a value, and its encoding in hexadecimal digits.
 fn line<T: Stored + Debug + PartialEq>(value: &T) -> String {
     assert_eq!(T::decode(&value.encode()).as_ref(), Some(value));
-    let kind =
-        String::from_iter(format!("{value:?}").chars().take_while(char::is_ascii_alphabetic));
+    let kind: String = format!("{value:?}").chars().take_while(char::is_ascii_alphabetic).collect();
     format!("{kind} {:x}\n", value.encode())
 }
 

@@ -7,31 +7,33 @@ use tributary_model::{Tenant, rfc3339};
 
 use crate::rejection::Rejection;
 
-/// With this many losses, a new one replaces the oldest acknowledged one, or widens the last one.
+/// The number of losses at which the list is full. A new one then replaces the oldest acknowledged
+/// one, or widens the last one.
 const MAX_LOSSES: usize = 32;
 /// The most edges that one loss names.
 const MAX_EDGES: usize = 8;
-/// Periods are widened to whole minutes, so that the reports about one event overlap.
+/// A minute in milliseconds. Periods are widened to whole minutes, so that the reports about one
+/// event overlap.
 const MINUTE_MS: i64 = 60_000;
 
 /// All recorded losses, in the order of their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses(pub(crate) Vec<DataLoss>);
 
-/// Some shards may lack data that arrived in a period.
+/// The record that some shards may lack data that arrived in a period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataLoss {
-    /// The number by which an operator names it. It is zero until the loss is recorded.
+    /// The number by which an operator names the loss. It is zero until the loss is recorded.
     pub id: u64,
-    /// It is zero if the beginning is unknown.
+    /// The beginning of the period, or zero if it is unknown.
     pub from_ms: i64,
     pub to_ms: i64,
     pub shards: BTreeSet<u16>,
     pub causes: BTreeSet<LossCause>,
-    /// The names of the first edges that have reported it.
+    /// The names of the first edges that have reported the loss.
     pub edges: BTreeSet<String>,
     pub is_acknowledged: bool,
-    /// The tenants whose queries warn of it. `None` stands for all.
+    /// The tenants whose queries warn of the loss. `None` stands for all tenants.
     pub tenants: Option<BTreeSet<Tenant>>,
 }
 
@@ -115,11 +117,11 @@ impl DataLoss {
         to_ms: i64,
         shards: impl IntoIterator<Item = u16>,
     ) -> Self {
-        let minute_of = |time_ms: i64| time_ms.max(0) / MINUTE_MS * MINUTE_MS;
+        let start_of_minute = |time_ms: i64| time_ms.max(0) / MINUTE_MS * MINUTE_MS;
         DataLoss {
             id: 0,
-            from_ms: minute_of(from_ms.min(to_ms)),
-            to_ms: minute_of(to_ms).saturating_add(MINUTE_MS),
+            from_ms: start_of_minute(from_ms.min(to_ms)),
+            to_ms: start_of_minute(to_ms).saturating_add(MINUTE_MS),
             shards: shards.into_iter().collect(),
             causes: [cause].into(),
             edges: BTreeSet::new(),
@@ -128,8 +130,9 @@ impl DataLoss {
         }
     }
 
-    /// The loss of what reached some shards after a time. That data has arrived at the edges a
-    /// little earlier, and has waited there for the end of its window.
+    /// Creates the loss of what some shards stored after `stored_ms`. Its period begins a minute
+    /// earlier, since that data arrived at the edges earlier, and waited there for the end of its
+    /// window.
     pub fn after(
         cause: LossCause,
         stored_ms: i64,
@@ -238,7 +241,9 @@ mod tests {
             edges: [number.to_string()].into(),
             ..loss(10 * number, 10 * number + 1, 0)
         });
-        reports.clone().for_each(|report| losses.record(report));
+        for report in reports.clone() {
+            losses.record(report);
+        }
         assert_eq!(losses.all().len(), MAX_LOSSES);
         assert!(losses.all().iter().all(|loss| loss.edges.len() <= MAX_EDGES));
         assert!(reports.into_iter().all(|report| losses.has(&report)));

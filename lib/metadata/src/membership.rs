@@ -45,7 +45,7 @@ pub struct Membership {
     pub(crate) timelines: BTreeMap<u16, Timeline>,
     /// The shards that are being rebuilt. None of their replicas runs meanwhile.
     pub rebuilds: BTreeMap<u16, Rebuild>,
-    /// It is `None` as long as the cluster has its first CA.
+    /// The CAs that the cluster trusts. It is `None` as long as the cluster has its first CA.
     pub trusted_cas: Option<TrustedCas>,
 }
 
@@ -53,7 +53,7 @@ pub struct Membership {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rebuild {
     pub core: u64,
-    /// The time up to which the backup is restored, unless all of it is.
+    /// The time up to which the backup is restored, or `None` to restore all of it.
     pub until_ms: Option<i64>,
     /// Whether the shard begins empty if neither a replica nor the backup has it, and begins
     /// before a gap in the backup. Otherwise it waits for the operator.
@@ -142,11 +142,12 @@ impl Membership {
 
     /// Returns the addresses of the cores that are not leaving.
     pub fn addresses(&self) -> Vec<CoreAddress> {
-        let address = |core: &CoreMember| CoreAddress {
-            link: core.address.clone(),
-            admin: core.admin_address.clone(),
-        };
-        self.staying().map(|(_, core)| address(core)).collect()
+        self.staying()
+            .map(|(_, core)| CoreAddress {
+                link: core.address.clone(),
+                admin: core.admin_address.clone(),
+            })
+            .collect()
     }
 
     /// Whether the core with this public key has been removed or drained.
@@ -182,8 +183,9 @@ impl Membership {
     }
 
     pub fn has_mixed_builds(&self) -> bool {
-        let builds = self.staying().map(|(_, core)| (&core.release, newest_level(core)));
-        BTreeSet::from_iter(builds).len() > 1
+        let builds: BTreeSet<_> =
+            self.staying().map(|(_, core)| (&core.release, newest_level(core))).collect();
+        builds.len() > 1
     }
 
     /// The highest format level that any core can read.

@@ -25,10 +25,11 @@ use crate::rule_states::{DocumentChanges, Documents, document_digest, put};
 use crate::settings::Settings;
 use crate::topology::Topology;
 
-/// These limits keep one edge from filling the cluster metadata.
+/// The longest region of an edge, in bytes, so that one edge cannot fill the cluster metadata.
 const MAX_REGION_BYTES: usize = 1024;
+/// The most data folders, and so ids, that one edge name may have in the cluster metadata.
 const MAX_FOLDERS_OF_EDGE: usize = 100;
-/// The size of all rule files together, in bytes after compression. That is some 100,000 rules.
+/// The most bytes of all rule files together, after compression. That is some 100,000 rules.
 const MAX_RULE_FILES_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +74,7 @@ pub enum MetadataCommand {
         id: u64,
         force: bool,
     },
-    /// Says that a draining core has sent all that its journal held.
+    /// Records that a draining core has sent all that its journal held.
     JournalSent {
         id: u64,
     },
@@ -128,7 +129,7 @@ pub enum MetadataCommand {
         core: u64,
         accepts_loss: bool,
     },
-    /// Says that the first replicas of these timelines are complete.
+    /// Ends the rebuilds of these shards, since the first replicas of their timelines are complete.
     FinishRebuilds {
         timelines: BTreeMap<u16, Timeline>,
     },
@@ -162,7 +163,9 @@ impl ClusterMetadata {
         self.forget_departed_cores();
         self.feeds.retain(|id, _| self.edges.contains_key(id));
         self.forget_releases_of_removed_nodes();
-        self.membership.version += u64::from(self.membership != before);
+        if self.membership != before {
+            self.membership.version += 1;
+        }
         Ok(())
     }
 
@@ -269,7 +272,9 @@ impl ClusterMetadata {
 
     fn join_edge(&mut self, id: String, member: EdgeMember) -> Result<(), Rejection> {
         self.check_edge(&id, &member)?;
-        self.membership.edges_of_cores.extend(member.is_core().then(|| id.clone()));
+        if member.is_core() {
+            self.membership.edges_of_cores.insert(id.clone());
+        }
         // An earlier data folder that was sent completely is of no further interest.
         self.edges.retain(|_, known| known.name != member.name || known.signed_off_ms.is_none());
         self.edges.insert(id, member);
@@ -280,7 +285,8 @@ impl ClusterMetadata {
         let node = Arc::make_mut(&mut self.registrations).nodes.get_mut(&edge);
         let node = node.ok_or(Rejection::UnknownEdge(edge.clone()))?;
         node.location = scope.labels.get(EdgeScope::REGION).cloned().unwrap_or_default();
-        if node.scope.replace(scope) != node.scope {
+        let previous = node.scope.replace(scope);
+        if previous != node.scope {
             // The edge gets its scope with the tenant registry.
             Arc::make_mut(&mut self.tenant_registry).version += 1;
         }
@@ -291,9 +297,12 @@ impl ClusterMetadata {
         if let RegistryChange::DeleteTenant { name } = &change {
             let before = self.registrations.clone();
             Arc::make_mut(&mut self.registrations).remove_tenant(name);
-            Arc::make_mut(&mut self.tenant_registry).version +=
-                u64::from(self.registrations != before);
-            self.feeds.values_mut().for_each(|feed| Arc::make_mut(feed).remove(name));
+            if self.registrations != before {
+                Arc::make_mut(&mut self.tenant_registry).version += 1;
+            }
+            for feed in self.feeds.values_mut() {
+                Arc::make_mut(feed).remove(name);
+            }
         }
         Ok(Arc::make_mut(&mut self.tenant_registry).apply(change)?)
     }
@@ -373,8 +382,9 @@ impl ClusterMetadata {
     }
 
     fn expire_edges(&mut self, now_ms: i64) {
-        let expired = self.edges.extract_if(.., |_, edge| edge.has_expired(now_ms));
-        for (_, EdgeMember { name, .. }) in Vec::from_iter(expired) {
+        let expired: Vec<_> =
+            self.edges.extract_if(.., |_, edge| edge.has_expired(now_ms)).collect();
+        for (_, EdgeMember { name, .. }) in expired {
             if self.edges.values().all(|other| other.name != name) {
                 Arc::make_mut(&mut self.registrations).nodes.remove(&name);
             }
@@ -447,7 +457,7 @@ impl ClusterMetadata {
                 && wanted[id].contains(&dead)
                 && !voters.contains(&dead)
         });
-        waits_for_dead.then_some(()).ok_or(ReplaceRejection::OtherReplacement)
+        if waits_for_dead { Ok(()) } else { Err(ReplaceRejection::OtherReplacement) }
     }
 
     fn depart(&mut self, id: u64, departure: Departure) -> Result<(), Rejection> {
@@ -474,7 +484,8 @@ impl ClusterMetadata {
             None | Some(Departure::Draining) => false,
             Some(Departure::JournalSent | Departure::Lost) => !is_needed(id),
         };
-        for (id, core) in Vec::from_iter(self.membership.cores.extract_if(.., has_left)) {
+        let departed: Vec<_> = self.membership.cores.extract_if(.., has_left).collect();
+        for (id, core) in departed {
             // A core that the others have replaced by themselves may come back.
             if !self.membership.is_lost(id) {
                 self.revoke_core(core.key);

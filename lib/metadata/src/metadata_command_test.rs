@@ -66,7 +66,7 @@ fn a_new_disk_replaces_the_old_id_which_never_returns() {
     assert!(state.membership.cores.contains_key(&2), "the Raft groups still have it");
     report_that_all_has_moved(&mut state);
     state.apply(PutCore { id: 2, member: core(2, 'b', 1) }).unwrap_err();
-    assert_eq!(Vec::from_iter(state.membership.cores.into_keys()), [1, 3, 9]);
+    assert_eq!(state.membership.cores.into_keys().collect::<Vec<_>>(), [1, 3, 9]);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn a_token_admits_as_many_keys_as_it_allows_each_under_a_free_name() {
     state.apply(create).unwrap();
     assert!(state.apply(Join(applicant("t", "k3"))).unwrap_err().to_string().contains("used up"));
     assert_eq!(
-        Vec::from_iter(state.registrations.nodes.keys().map(ToString::to_string)),
+        state.registrations.nodes.keys().map(ToString::to_string).collect::<Vec<_>>(),
         ["core/core-1", "edge/host", "edge/host-k2"]
     );
     assert_eq!(state.registrations.nodes[&"edge/host".parse().unwrap()].location, "eu");
@@ -223,8 +223,10 @@ fn only_an_edge_that_has_signed_off_expires_and_it_can_join_again() {
     };
     let expire = |now_ms| ExpireEdges { now_ms: now_ms + EdgeMember::EXPIRES_AFTER_MS };
     let mut ids_after = |commands: Vec<MetadataCommand>| {
-        commands.into_iter().for_each(|command| state.apply(command).unwrap());
-        let ids = Vec::from_iter(state.edges.keys().cloned()).join(" ");
+        for command in commands {
+            state.apply(command).unwrap();
+        }
+        let ids = state.edges.keys().cloned().collect::<Vec<_>>().join(" ");
         (ids, state.registrations.nodes.contains_key(&name))
     };
     let token = create_token("t", Token { uses_left: 2, ..Token::default() });

@@ -16,7 +16,8 @@ impl RaftGroupId {
     /// The Raft groups of which every core has a replica.
     pub const ON_ALL_CORES: [Self; 2] = [Self::RULE_STATES, Self::METADATA];
 
-    /// The number as the membership has it. No shard has those of the other Raft groups.
+    /// The number as a `u16`, by which the membership keys its timelines and rebuilds. No shard has
+    /// the numbers of the two other Raft groups.
     pub fn number(self) -> u16 {
         self.0 as u16
     }

@@ -62,7 +62,7 @@ pub struct Registration {
     pub hosts: Vec<String>,
     /// The CA that the node has confirmed since the last rotation began.
     pub ca: Option<Fingerprint>,
-    /// An edge without a scope may send anything, as at format level 1.
+    /// What the edge may send. Without a scope it may send anything, as at format level 1.
     pub scope: Option<EdgeScope>,
 }
 
@@ -72,11 +72,12 @@ pub struct Applicant {
     pub token: Fingerprint,
     pub key: String,
     pub is_core: bool,
-    /// A valid name without a role, with space for a suffix.
+    /// The name that the node asks for. It is valid, has no role, and leaves space for a suffix.
     pub wanted_name: String,
     pub now_ms: i64,
-    /// This and the hosts count only if the token is for any region.
+    /// The region that an edge asks for. It counts only if the token is for any region.
     pub region: String,
+    /// The host names that an edge asks for. They count only if the token is for any region.
     pub hosts: Vec<String>,
 }
 
@@ -115,7 +116,7 @@ impl Registrations {
         self.nodes.get(node)?.scope.as_ref()
     }
 
-    /// The tenants of an edge, unless it has all.
+    /// The tenants to which an edge is restricted, or `None` if it may write for all.
     pub fn tenants_of(&self, node: &PeerName) -> Option<&BTreeSet<Tenant>> {
         self.scope_of(node)?.tenants.as_ref()
     }
@@ -140,7 +141,8 @@ impl Registrations {
         Ok((free.ok_or(JoinRejection::NameTaken)?, token))
     }
 
-    /// A repeated command must not give back the uses that were taken meanwhile.
+    /// Adds a token, and forgets those that have expired long ago. A known token stays as it is: a
+    /// repeated command must not give back the uses that were taken meanwhile.
     pub(crate) fn add_token(&mut self, fingerprint: Fingerprint, token: Token, now_ms: i64) {
         self.tokens.retain(|_, token| token.expires_ms > now_ms - REMEMBER_EXPIRED_MS);
         self.tokens.entry(fingerprint).or_insert(token);
@@ -158,7 +160,9 @@ impl Registrations {
             (&token.location, &token.hosts)
         };
         let mut scope = token.scope.clone();
-        if let Some(scope) = scope.as_mut().filter(|_| !location.is_empty()) {
+        if let Some(scope) = &mut scope
+            && !location.is_empty()
+        {
             scope.labels.insert(EdgeScope::REGION.into(), location.clone());
         }
         let node = Registration {
@@ -174,8 +178,8 @@ impl Registrations {
 
     /// Removes a tenant from all scopes, so that a new one with its name is in none.
     pub(crate) fn remove_tenant(&mut self, tenant: &Tenant) {
-        let of_nodes = self.nodes.values_mut().map(|node| &mut node.scope);
-        let scopes = of_nodes.chain(self.tokens.values_mut().map(|token| &mut token.scope));
+        let node_scopes = self.nodes.values_mut().map(|node| &mut node.scope);
+        let scopes = node_scopes.chain(self.tokens.values_mut().map(|token| &mut token.scope));
         for tenants in scopes.flatten().filter_map(|scope| scope.tenants.as_mut()) {
             tenants.remove(tenant);
         }

@@ -47,8 +47,8 @@ impl RestoredState {
         membership
     }
 
-    /// The membership with only the survivors. `in_use` is the one that they have had so far, which
-    /// may be older or newer than that of this state.
+    /// The membership with only the survivors. `in_use` is the membership that they have used so
+    /// far, which may be older or newer than that of this state.
     pub fn membership_of(&self, survivors: &Survivors, in_use: &Membership) -> Membership {
         let old = max_by_key(&self.metadata.membership, in_use, |membership| membership.version);
         let mut cores = in_use.cores.clone();
@@ -84,12 +84,14 @@ impl RestoredState {
         Arc::make_mut(&mut old.rollout).nodes.retain(|name, _| stays(name));
         old.edges.retain(|_, edge| stays(&edge.name));
         Arc::make_mut(&mut old.tenant_registry).version = self.first_version();
-        first.membership.cores.values().for_each(|core| old.note_first_core(core));
+        for core in first.membership.cores.values() {
+            old.note_first_core(core);
+        }
         ClusterMetadata { membership: first.membership, placements: first.placements, ..old }
     }
 
-    /// A membership of these cores, which rebuild all shards. All other cores are refused from now
-    /// on.
+    /// The membership of the new generation, in which only `cores` take part and all shards are
+    /// rebuilt, each by the core that `rebuilder` names. All other cores are refused from now on.
     fn next_generation(
         &self,
         old: &Membership,
@@ -120,8 +122,8 @@ impl RestoredState {
         }
     }
 
-    /// A version above all of the old cluster. Nodes take only newer versions, and may have seen
-    /// some that the backup lacks.
+    /// The first version number of the new generation, which is above all those of the old cluster.
+    /// Nodes take only newer versions, and may have seen some that the backup lacks.
     fn first_version(&self) -> u64 {
         u64::from(self.generation) << 36
     }

@@ -149,11 +149,15 @@ impl Rollout {
                 known.lock = None;
                 known.failures.retain(|(failed, _)| *failed != release);
                 // If the node runs this release, its other arguments were at fault.
-                known.failures.extend((release != known.release).then_some((release, reason)));
+                if release != known.release {
+                    known.failures.push((release, reason));
+                }
                 known.failures.drain(..known.failures.len().saturating_sub(MAX_FAILURES));
             }
             RolloutChange::ForgetFailures => {
-                self.nodes.values_mut().for_each(|known| known.failures.clear());
+                for known in self.nodes.values_mut() {
+                    known.failures.clear();
+                }
             }
         }
         Ok(())
@@ -209,9 +213,9 @@ mod tests {
 
     fn running(release: &str) -> Rollout {
         let mut rollout = Rollout::default();
-        ["core/1", "core/2", "edge/a", "edge/b"]
-            .iter()
-            .for_each(|node| rollout.install(node, release));
+        for node in ["core/1", "core/2", "edge/a", "edge/b"] {
+            rollout.install(node, release);
+        }
         rollout
     }
 
@@ -267,7 +271,9 @@ mod tests {
     #[test]
     fn edge_cannot_hold_up_a_core_or_fill_the_state() {
         let mut rollout = running("old");
-        (0..100).for_each(|release| rollout.fail("edge/a", &release.to_string()));
+        for release in 0..100 {
+            rollout.fail("edge/a", &release.to_string());
+        }
         assert_eq!(rollout.nodes[&name("edge/a")].failures.len(), MAX_FAILURES);
         rollout.take("edge/a", "old", 0).unwrap();
         rollout.take("core/1", "99", 0).unwrap();

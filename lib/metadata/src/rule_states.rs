@@ -34,7 +34,8 @@ pub struct Evaluator {
 pub enum RuleChange {
     Claim(Evaluator),
 
-    /// An operator has no `evaluator`.
+    /// Writes or deletes states. It is rejected unless `evaluator` is the present one, or `None`,
+    /// which stands for an operator.
     PutStates {
         evaluator: Option<Evaluator>,
         states: DocumentChanges,

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use tributary_access::Retention;
 use tributary_model::Duration;
 
-/// The election timeout of cores without any distance between them. It lets two heartbeats come
-/// late.
+/// The election timeout for cores with a round trip of zero. It lets two heartbeats come late.
 const BASE_ELECTION_TIMEOUT: Duration = Duration::ms(700);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,11 +61,14 @@ impl Settings {
         self.fields().map(|(name, value)| (name.to_owned(), value.as_ms())).into()
     }
 
-    /// The reverse of [`by_name`](Self::by_name). It leaves out the settings of a newer release.
+    /// Builds the settings from the values that [`by_name`](Self::by_name) returns. Missing ones
+    /// get their defaults, and unknown ones, as of a newer release, are ignored.
     pub fn from_names(values: &BTreeMap<String, u64>) -> Self {
         let mut settings = Settings::default();
         for (name, value) in settings.fields() {
-            *value = values.get(name).map_or(*value, |ms| Duration::ms(*ms));
+            if let Some(ms) = values.get(name) {
+                *value = Duration::ms(*ms);
+            }
         }
         settings
     }
@@ -77,9 +79,10 @@ impl Settings {
         BASE_ELECTION_TIMEOUT.get() + 3 * self.max_round_trip.get()
     }
 
-    /// Returns `None` if silent cores are never replaced.
+    /// How long a core may be silent before the others replace it, or `None` if they never do.
     pub fn replace_after(&self) -> Option<std::time::Duration> {
-        Some(self.replace_after.get()).filter(|after| !after.is_zero())
+        let after = self.replace_after.get();
+        if after.is_zero() { None } else { Some(after) }
     }
 
     fn fields(&mut self) -> [(&'static str, &mut Duration); 8] {
@@ -109,8 +112,8 @@ impl From<RetentionPolicy> for Retention {
 }
 
 impl RetentionPolicy {
-    /// The policy that applies to a tenant with its `own` values. In it, no resolution expires
-    /// before a finer one.
+    /// The policy that applies to a tenant whose `own` values override this one. In the result, no
+    /// resolution expires before a finer one.
     pub fn effective(self, own: Retention) -> Self {
         let raw = own.raw_ms.map_or(self.raw, Duration::ms);
         let minutes = own.minutes_ms.map_or(self.minutes, Duration::ms).max(raw);

@@ -9,14 +9,14 @@ const MAX_USERS: usize = 10_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SignOuts {
-    /// The time of the last one, by the hash of the user's id.
+    /// The time of each user's last sign-out, by the hash of the user's id.
     pub(crate) by_user: BTreeMap<Fingerprint, i64>,
-    /// The time of the latest one that was forgotten. It counts for all users.
+    /// The time of the latest sign-out that was forgotten. It counts for all users.
     pub(crate) forgotten_ms: i64,
 }
 
 impl SignOuts {
-    /// No session lasts longer.
+    /// How long a sign-out is remembered, in milliseconds. No session lasts longer.
     pub const KEPT_MS: i64 = 7 * DAY_MS;
 
     /// Ends the sessions of all users that have begun so far.
@@ -30,8 +30,10 @@ impl SignOuts {
 
     pub(crate) fn add(&mut self, user: Fingerprint, now_ms: i64) {
         self.by_user.insert(user, self.last_ms(user).max(now_ms));
-        let oldest_ms = self.by_user.values().min().filter(|_| self.by_user.len() > MAX_USERS);
-        let until_ms = oldest_ms.copied().unwrap_or(now_ms - Self::KEPT_MS);
+        let until_ms = match self.by_user.values().min() {
+            Some(oldest_ms) if self.by_user.len() > MAX_USERS => *oldest_ms,
+            _ => now_ms - Self::KEPT_MS,
+        };
         for (_, at_ms) in self.by_user.extract_if(.., |_, at_ms| *at_ms <= until_ms) {
             self.forgotten_ms = self.forgotten_ms.max(at_ms);
         }
@@ -45,11 +47,11 @@ mod tests {
     #[test]
     fn a_sign_out_still_holds_after_it_is_forgotten() {
         let [first, second] = ["1", "2"].map(Fingerprint::of);
-        let mut all = SignOuts::default();
-        all.add(first, 100);
-        all.add(first, 50);
-        assert_eq!([all.last_ms(first), all.last_ms(second)], [100, 0]);
-        all.add(second, 100 + SignOuts::KEPT_MS);
-        assert_eq!((all.last_ms(first), all.by_user.len()), (100, 1));
+        let mut sign_outs = SignOuts::default();
+        sign_outs.add(first, 100);
+        sign_outs.add(first, 50);
+        assert_eq!([sign_outs.last_ms(first), sign_outs.last_ms(second)], [100, 0]);
+        sign_outs.add(second, 100 + SignOuts::KEPT_MS);
+        assert_eq!((sign_outs.last_ms(first), sign_outs.by_user.len()), (100, 1));
     }
 }

@@ -35,9 +35,12 @@ pub struct ClusterHealth {
 impl StatusResponse {
     pub fn health(&self) -> ClusterHealth {
         let mut health = ClusterHealth::default();
-        self.cores.iter().for_each(|core| health.check_core(core));
-        for (one, other, _) in self.faulty_links() {
-            let problem = format!("The link between {one} and {other} is broken or loses packets.");
+        for core in &self.cores {
+            health.check_core(core);
+        }
+        for (first, second, _) in self.faulty_links() {
+            let problem =
+                format!("The link between {first} and {second} is broken or loses packets.");
             health.add(HealthLevel::Degraded, problem);
         }
         health.check_shards(&self.shards);
@@ -77,7 +80,7 @@ impl StatusResponse {
                 *known = known.or(given(relay).map(|relay| name(self, relay)));
             }
         }
-        links.into_iter().map(|([one, other], relay)| (one, other, relay)).collect()
+        links.into_iter().map(|([first, second], relay)| (first, second, relay)).collect()
     }
 
     /// Whether all cores are up, none is leaving, and every replica is caught up and on its
@@ -96,7 +99,7 @@ impl ShardStatus {
     /// Why the Raft group accepts no writes, if it accepts none.
     pub fn write_problem(&self) -> Option<&str> {
         if !self.leader.is_empty() {
-            return Some(self.refusal.as_str()).filter(|reason| !reason.is_empty());
+            return given(&self.refusal);
         }
         Some(if self.shortage.is_empty() { "there is no leader" } else { &self.shortage })
     }
@@ -112,9 +115,9 @@ impl ShardStatus {
 
 impl LossStatus {
     pub fn sentence(&self) -> String {
-        let names = self.tenants.as_ref().map(|tenants| tenants.names.join(", "));
-        let owners = names.filter(|names| !names.is_empty()).map(|names| format!(" of {names}"));
-        let owners = owners.unwrap_or_default();
+        let names =
+            self.tenants.as_ref().map(|tenants| tenants.names.join(", ")).unwrap_or_default();
+        let owners = if names.is_empty() { String::new() } else { format!(" of {names}") };
         format!(
             "Loss {}: data{owners} that arrived {} may be missing, since {}.",
             self.id,
@@ -155,7 +158,7 @@ impl ClusterHealth {
             self.add(HealthLevel::Unhealthy, problem.into());
         }
         let diverged = status.shards.iter().filter(|shard| shard.has_diverged);
-        let shards = Vec::from_iter(diverged.map(|shard| shard.shard));
+        let shards: Vec<_> = diverged.map(|shard| shard.shard).collect();
         if !shards.is_empty() {
             let problem =
                 format!("The replicas of these shards have diverged: {}.", ranges(&shards));
@@ -163,7 +166,7 @@ impl ClusterHealth {
         }
     }
 
-    /// Shards with the same problem share a sentence.
+    /// Adds the problems of the shards. Shards with the same problem share a sentence.
     fn check_shards(&mut self, shards: &[ShardStatus]) {
         let mut by_problem = BTreeMap::<_, Vec<_>>::new();
         for shard in shards {
@@ -183,11 +186,14 @@ impl ClusterHealth {
 
 /// Writes ascending numbers as in `0-3, 7`.
 pub fn ranges(numbers: &[u32]) -> String {
-    let range = |run: &[u32]| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        single => single[0].to_string(),
-    };
-    numbers.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(", ")
+    numbers
+        .chunk_by(|a, b| a + 1 == *b)
+        .map(|consecutive| match consecutive {
+            [first, .., last] => format!("{first}-{last}"),
+            single => single[0].to_string(),
+        })
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]

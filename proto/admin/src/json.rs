@@ -236,8 +236,9 @@ fn disk_to_json(disk: DiskStatus) -> DiskSummary {
     DiskSummary { size_bytes, free_bytes, has_forecast, full_in_days }
 }
 
+/// The text, or `None` if it is empty, which is how protobuf leaves out a string.
 pub fn given(text: &str) -> Option<&str> {
-    Some(text).filter(|text| !text.is_empty())
+    if text.is_empty() { None } else { Some(text) }
 }
 
 /// The name of a core, or its id if it is unknown.

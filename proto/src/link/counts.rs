@@ -7,16 +7,18 @@ use std::collections::BTreeMap;
 
 use super::{LabelCount, LabelSetCount, TenantCounts};
 
-/// The most services of a tenant, and the most metrics. Further ones count only in the total.
+/// The most services, and the most metrics, that have a count of their own for a tenant. Further
+/// ones count only in the total.
 const MAX_ROWS: usize = 20_000;
-/// The most labels in all of these together.
+/// The most labels that are counted for a tenant, over all its services and metrics and its total.
 const MAX_LABELS: u32 = 100_000;
-/// Services, metrics and labels with longer names are not listed.
+/// The longest name, in bytes, with which a service, a metric or a label is listed.
 const MAX_NAME_BYTES: usize = 256;
-/// Beyond so many values of a label, their number has a standard error of 1.6 %.
+/// The most hashes of values that are kept for a label. With more values, their number is an
+/// estimate with a standard error of 1.6 %.
 const MAX_HASHES: usize = 4096;
 
-/// One of a tenant's counts.
+/// Names one of a tenant's counts of label sets: the total, that of a service, or that of a metric.
 #[derive(Clone, Copy)]
 pub enum CountRow<'a> {
     Total,
@@ -25,20 +27,25 @@ pub enum CountRow<'a> {
 }
 
 impl TenantCounts {
-    /// The label sets to which the limit `label_sets` applies.
+    /// The number of the tenant's label sets to which the limit `label_sets` applies.
     pub fn limited(&self) -> u64 {
         self.total.as_ref().map_or(0, |total| total.limited)
     }
 
     /// Adds the numbers of one label set, and its labels with the hashes of their values.
-    pub fn add_one(&mut self, row: CountRow<'_>, one: &LabelSetCount, labels: &[(&str, u32)]) {
+    pub fn add_one(
+        &mut self,
+        row: CountRow<'_>,
+        label_set: &LabelSetCount,
+        labels: &[(&str, u32)],
+    ) {
         let Some((count, all_labels)) = self.row(row) else { return };
-        count.add_numbers(one, 1.0);
+        count.add_numbers(label_set, 1.0);
         for (name, hash) in labels {
             let Some(label) = count.label(name, all_labels) else { continue };
             label.label_sets += 1;
-            label.series += one.series;
-            label.bytes += one.bytes;
+            label.series += label_set.series;
+            label.bytes += label_set.bytes;
             label.add_hash(*hash);
         }
     }
@@ -47,8 +54,9 @@ impl TenantCounts {
     pub fn add(&mut self, other: &TenantCounts, byte_factor: f64) {
         self.lacks_services |= other.lacks_services;
         let total = other.total.iter().map(|count| (CountRow::Total, count));
-        let services = other.by_service.iter().map(|(of, count)| (CountRow::Service(of), count));
-        let metrics = other.by_metric.iter().map(|(of, count)| (CountRow::Metric(of), count));
+        let services =
+            other.by_service.iter().map(|(name, count)| (CountRow::Service(name), count));
+        let metrics = other.by_metric.iter().map(|(name, count)| (CountRow::Metric(name), count));
         for (row, added) in total.chain(services).chain(metrics) {
             let Some((count, all_labels)) = self.row(row) else { continue };
             count.add_numbers(added, byte_factor);
@@ -102,8 +110,11 @@ impl LabelSetCount {
 impl LabelCount {
     pub fn values(&self) -> usize {
         let kept = self.hashes.len();
-        let largest = self.hashes.last().filter(|_| self.has_more).unwrap_or(&u32::MAX);
-        (kept as f64 * f64::from(u32::MAX) / f64::from(*largest)) as usize
+        let largest = match self.hashes.last() {
+            Some(largest) if self.has_more => *largest,
+            _ => u32::MAX,
+        };
+        (kept as f64 * f64::from(u32::MAX) / f64::from(largest)) as usize
     }
 
     pub fn add(&mut self, other: &LabelCount, byte_factor: f64) {
@@ -111,7 +122,9 @@ impl LabelCount {
         self.series += other.series;
         self.bytes += other.bytes * byte_factor;
         self.has_more |= other.has_more;
-        other.hashes.iter().for_each(|hash| self.add_hash(*hash));
+        for hash in &other.hashes {
+            self.add_hash(*hash);
+        }
     }
 
     fn add_hash(&mut self, hash: u32) {
@@ -123,11 +136,12 @@ impl LabelCount {
     }
 }
 
-/// Returns whether it has added the name.
-fn add_missing<T: Default>(all: &mut BTreeMap<String, T>, name: &str) -> bool {
-    let is_added = name.len() <= MAX_NAME_BYTES && !all.contains_key(name);
+/// Adds a default value under `name`, unless the map has one or the name is too long. Returns
+/// whether it has added one.
+fn add_missing<T: Default>(by_name: &mut BTreeMap<String, T>, name: &str) -> bool {
+    let is_added = name.len() <= MAX_NAME_BYTES && !by_name.contains_key(name);
     if is_added {
-        all.insert(name.into(), T::default());
+        by_name.insert(name.into(), T::default());
     }
     is_added
 }
@@ -141,14 +155,16 @@ mod tests {
     #[test]
     fn values_in_several_shards_count_once() {
         let counted = |values: u32| {
-            let mut all = LabelCount::default();
-            for of_shard in [0..values * 2 / 3, values / 3..values] {
+            let mut merged = LabelCount::default();
+            for shard_values in [0..values * 2 / 3, values / 3..values] {
                 let mut shard = LabelCount::default();
                 let hasher = BuildHasherDefault::<DefaultHasher>::default();
-                of_shard.for_each(|value| shard.add_hash(hasher.hash_one(value) as u32));
-                all.add(&shard, 1.0);
+                for value in shard_values {
+                    shard.add_hash(hasher.hash_one(value) as u32);
+                }
+                merged.add(&shard, 1.0);
             }
-            all.values()
+            merged.values()
         };
         assert_eq!([0, 1001].map(counted), [0, 1001]);
         assert!((94_000..106_000).contains(&counted(100_000)));

@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::generated::link::v1::Levels;
 
-/// A build does not read the format level of its cluster.
+/// The error for a node whose build cannot read the format level of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnfitBuild {
     #[error(

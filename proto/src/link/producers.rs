@@ -12,7 +12,7 @@ impl OpenProducer {
 impl EdgeProducers {
     /// The time up to which the shard has all data of the edge, if it has heard of that edge.
     pub fn complete_to_ms(&self) -> Option<i64> {
-        let of_open = self.open.iter().filter_map(|producer| producer.watermark_ms);
-        of_open.min().or(self.closed_to_ms)
+        let open_watermarks = self.open.iter().filter_map(|producer| producer.watermark_ms);
+        open_watermarks.min().or(self.closed_to_ms)
     }
 }

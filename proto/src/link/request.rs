@@ -152,8 +152,8 @@ fn answers_each_shard(request: &ProposeBundle, answers: &[CommandResponse]) -> b
     answers.len() == request.shards.len() && answers.iter().all(|answer| answer.outcome.is_some())
 }
 
-/// A core that rejects a read must name shards of the request, or it would be asked the same again
-/// and again.
+/// Whether a core that reports lagging shards names at least one, and only shards of the request.
+/// Otherwise it would be asked the same again and again.
 fn names_requested_shards(request: &ReadShards, outcome: &read_response::Outcome) -> bool {
     let read_response::Outcome::LagsIn(ShardList { shards }) = outcome else { return true };
     !shards.is_empty() && shards.iter().all(|shard| request.shards.contains(shard))

@@ -16,12 +16,13 @@ use crate::rollout::RolloutChange;
 use crate::rule_states::{DocumentChanges, Documents};
 use crate::settings::Settings;
 
-/// An action with its object. It never has a secret, or the text of a file that may contain one.
+/// An audited action, with the object that it concerns. It never contains a secret, or the text of
+/// a file that may contain one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditEvent {
-    /// Such as `key.create`.
+    /// The kind of action, such as `key.create`.
     pub action: String,
-    /// The tenants that it concerns, separated by commas.
+    /// The tenants that the action concerns, separated by commas.
     pub tenant: String,
     pub details: String,
 }
@@ -120,7 +121,8 @@ impl ClusterMetadata {
         })
     }
 
-    /// The reports of edges are left out, or one edge could evict the records of all nodes.
+    /// Describes a step of a rolling upgrade for the audit log, if it is audited. The reports of
+    /// edges are not, or one edge could evict the records of all nodes.
     fn rollout_event(&self, change: &RolloutChange) -> Option<AuditEvent> {
         match change {
             RolloutChange::Installed { node, release, .. } if node.is_core() => {
@@ -166,8 +168,10 @@ impl ClusterMetadata {
                 None => AuditEvent::new("key.revoke", ""),
             },
             ChangeTemplates { tenant, service, changes } if changes.is_by_operator => {
-                let put =
-                    changes.put.iter().map(|(text, of)| format!("{} {text}", of.state.name()));
+                let put = changes
+                    .put
+                    .iter()
+                    .map(|(text, template)| format!("{} {text}", template.state.name()));
                 let removed = changes.removed.iter().map(|text| format!("deleted {text}"));
                 let details = format!("{service}: {}", list(put.chain(removed)));
                 AuditEvent::new("templates.change", details).with_tenant(tenant)
@@ -192,7 +196,8 @@ fn key_event(action: &str, Key { name, role, .. }: &Key) -> AuditEvent {
     }
 }
 
-/// The key of a file is `file/TENANT/NAME`.
+/// Describes the rule files that a change adds, alters or deletes, or returns `None` if there are
+/// none. The key of a file is `file/TENANT/NAME`.
 fn rules_event(files: &DocumentChanges, known: &Documents) -> Option<AuditEvent> {
     let mut tenants = BTreeSet::new();
     let mut changes = Vec::new();
@@ -202,8 +207,10 @@ fn rules_event(files: &DocumentChanges, known: &Documents) -> Option<AuditEvent>
         let verb = if content.is_some() { "applied" } else { "deleted" };
         changes.push(format!("{verb} {}", parts.next().unwrap_or(key)));
     }
-    (!changes.is_empty())
-        .then(|| AuditEvent::new("rules.change", list(changes)).with_tenant(list(tenants)))
+    if changes.is_empty() {
+        return None;
+    }
+    Some(AuditEvent::new("rules.change", list(changes)).with_tenant(list(tenants)))
 }
 
 fn settings_event(from: Settings, to: Settings) -> AuditEvent {
@@ -215,7 +222,7 @@ fn settings_event(from: Settings, to: Settings) -> AuditEvent {
 }
 
 fn list(items: impl IntoIterator<Item: ToString>) -> String {
-    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", ")
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 /// Escapes the characters that could make a terminal show another text.

@@ -16,7 +16,8 @@ pub use self::owner::AuditOwner;
 
 const OPERATORS_BYTES: usize = 1 << 20;
 const NODES_BYTES: usize = 512 << 10;
-/// The tenants divide this equally, within the two bounds below.
+/// The bytes of the audit log for all tenants together. They divide it equally, but each gets
+/// between `MIN_TENANT_BYTES` and `MAX_TENANT_BYTES`.
 const ALL_TENANTS_BYTES: usize = 2 << 20;
 const MIN_TENANT_BYTES: usize = 4 << 10;
 const MAX_TENANT_BYTES: usize = 128 << 10;
@@ -31,7 +32,7 @@ pub struct AuditLog {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AuditSection {
-    /// The oldest one comes first.
+    /// The records of the section, oldest first.
     pub(crate) records: Vec<Arc<AuditRecord>>,
 }
 
@@ -42,13 +43,14 @@ pub struct AuditRecord {
     pub time_ms: i64,
     pub actor: Actor,
     pub event: AuditEvent,
-    /// It is `None` while only the intent is known, and empty if the action has succeeded.
+    /// The outcome of the action: `None` while only the intent is known, an empty text if it has
+    /// succeeded, and otherwise the error message.
     pub error: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Actor {
-    /// Such as `key:operator`, `user:name@example.com` or `core/a`.
+    /// The name of who has acted, such as `key:operator`, `user:name@example.com` or `core/a`.
     pub name: String,
     /// The IP address of the client. It is empty if a core acts by itself.
     pub address: String,
@@ -64,7 +66,9 @@ impl AuditRecord {
         }
     }
 
-    /// Whose part of a shared section it takes. An operator may have `delete` in only one tenant.
+    /// The key of the share against which the record counts when a shared section is full. In the
+    /// section for deletes, each operator has a share of their own, since an operator may have
+    /// `delete` in only one tenant.
     fn share(&self) -> (&AuditOwner, Option<&str>) {
         let owner = &self.actor.section;
         (owner, (*owner == AuditOwner::DeletesOfOperators).then_some(self.actor.name.as_str()))
@@ -80,20 +84,25 @@ impl AuditRecord {
 impl AuditLog {
     /// The records of all sections. The newest one comes first.
     pub fn records(&self) -> Vec<&AuditRecord> {
-        let all = self.sections.values().flat_map(|section| section.records.iter().rev());
-        let mut all = Vec::from_iter(all.map(|record| &**record));
-        all.sort_by_key(|record| std::cmp::Reverse(record.time_ms));
-        all
+        let mut records: Vec<_> = self
+            .sections
+            .values()
+            .flat_map(|section| section.records.iter().rev())
+            .map(|record| &**record)
+            .collect();
+        records.sort_by_key(|record| std::cmp::Reverse(record.time_ms));
+        records
     }
 
-    /// Adds a record, or the outcome to its intent. An outcome is final.
+    /// Adds a record, or replaces the intent that has the same id by it. A record that has an
+    /// outcome is never replaced.
     pub(crate) fn put(&mut self, mut record: AuditRecord, registry: &TenantRegistry) {
         record.error = record.error.map(shortened);
         let is_unknown = |owner: &AuditOwner| match owner {
             AuditOwner::Tenant(tenant) => !registry.has_tenant(tenant),
             _ => false,
         };
-        let deleted = Vec::from_iter(self.sections.extract_if(.., |owner, _| is_unknown(owner)));
+        let deleted: Vec<_> = self.sections.extract_if(.., |owner, _| is_unknown(owner)).collect();
         let records = deleted.iter().flat_map(|(_, section)| section.records.iter().cloned());
         for record in records.chain([Arc::new(record)]) {
             let owner = &record.actor.section;
@@ -167,7 +176,7 @@ mod tests {
         for (id, section) in (0..).zip([OPERATORS, "a"].into_iter().chain(["b"; 3000])) {
             log.put(record(id, section, Some("")), registry);
         }
-        let ids = Vec::from_iter(log.records().iter().map(|record| record.id));
+        let ids: Vec<_> = log.records().iter().map(|record| record.id).collect();
         assert!(ids.starts_with(&[3001]) && ids.ends_with(&[1, 0]) && ids.len() < 130);
 
         log.put(record(4000, OPERATORS, Some("")), &TenantRegistry::first());

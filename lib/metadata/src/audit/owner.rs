@@ -2,19 +2,22 @@
 
 use tributary_model::Tenant;
 
+/// The owner of a section of the audit log. A new record evicts only those of the same section.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AuditOwner {
     Operators,
-    /// A tenant must not evict these records, and a read-only operator not those of full operators.
+    /// The section for the deletes of series by operators. It is separate because a tenant must not
+    /// evict these records, and a read-only operator not those of full operators.
     DeletesOfOperators,
     Nodes,
     Tenant(Tenant),
-    /// The tenants that were deleted, or that only a proxy knows, share this section.
+    /// The section that the tenants share which were deleted, or which only a proxy knows.
     OtherTenants,
 }
 
 impl AuditOwner {
-    /// The stored form. No tenant's name has parentheses.
+    /// The name under which the section is stored. It cannot clash with that of a tenant, since no
+    /// tenant's name has parentheses.
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Operators => "(operators)",
