@@ -23,7 +23,7 @@ pub struct Config {
     /// resource's.
     pub dimensions: Vec<String>,
     pub rules: SpanProcessing,
-    /// The services that have templates, or of whose names a sample is taken.
+    /// The span name templates and name sampling, by service. Services with neither are absent.
     pub names: Arc<BTreeMap<String, ServiceNames>>,
     pub sampling: Sampling,
     /// Whether spans are also counted by instance.
@@ -32,7 +32,8 @@ pub struct Config {
     pub dependencies: bool,
     /// Whether calls to language models are counted, with their tokens.
     pub model_calls: bool,
-    /// One with the name of a kind of tokens takes the place of those.
+    /// The attributes whose values are added up. A sum that has the name of a built-in token
+    /// metric, such as `input_tokens`, replaces that metric.
     pub sums: Vec<AttributeSum>,
     /// Labels that the edge adds to all of its groups, such as its region.
     pub external: Labels,
@@ -44,7 +45,8 @@ pub struct Config {
     pub max_span_ahead: Duration,
     /// Whether exemplars are collected.
     pub exemplars: bool,
-    /// See [`Config::with_job`].
+    /// True if all groups carry the service's namespace for the label `job`. See
+    /// [`Config::with_job`].
     pub has_job: bool,
 }
 
@@ -52,8 +54,8 @@ impl Config {
     /// Gives all groups the service's namespace, of which queries make the label `job`.
     #[must_use]
     pub fn with_job(mut self) -> Self {
-        let of_sums = self.sums.iter_mut().map(|sum| &mut sum.labels);
-        for names in of_sums.chain([&mut self.dimensions]) {
+        let sum_labels = self.sums.iter_mut().map(|sum| &mut sum.labels);
+        for names in sum_labels.chain([&mut self.dimensions]) {
             if !names.iter().any(|name| name == NAMESPACE_ATTRIBUTE) {
                 names.push(NAMESPACE_ATTRIBUTE.into());
             }

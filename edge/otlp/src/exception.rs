@@ -24,8 +24,8 @@ pub struct ExceptionType<'a> {
     pub(crate) any_value: &'a [u8],
 }
 
-/// The types in the order of the span's events. Only a text that is valid and not empty is a type,
-/// so a malformed event never makes a span invalid.
+/// Returns the exception types of an encoded span, in the order of its events. Only valid,
+/// non-empty text counts as a type, so a malformed event never makes a span invalid.
 pub fn exception_types(span: &[u8]) -> impl Iterator<Item = ExceptionType<'_>> {
     values(span, SPAN_EVENTS).filter_map(ExceptionType::from_event)
 }

@@ -15,7 +15,7 @@ const MAX_RENAMES: usize = 8;
 #[derive(Default)]
 pub struct ExternalLabels {
     /// The value of each label, and its name with [`MAX_RENAMES`] prefixes. Each of its other names
-    /// is an end of that.
+    /// is a suffix of that string.
     labels: Vec<(String, String)>,
 }
 
@@ -26,12 +26,16 @@ pub struct TooManyRenames;
 
 impl ExternalLabels {
     pub fn new(labels: &Labels) -> Self {
-        let prefixed =
-            |(name, value): (&str, &str)| (PREFIX.repeat(MAX_RENAMES) + name, value.to_owned());
-        ExternalLabels { labels: labels.iter().map(prefixed).collect() }
+        ExternalLabels {
+            labels: labels
+                .iter()
+                .map(|(name, value)| (PREFIX.repeat(MAX_RENAMES) + name, value.to_owned()))
+                .collect(),
+        }
     }
 
-    /// Labels that were sorted stay sorted.
+    /// Adds the external labels to a series' labels, and renames conflicting ones to
+    /// `exported_NAME`. Sorted labels stay sorted.
     pub fn add_to<'b>(
         &'b self,
         labels: &mut Vec<(&'b str, &'b str)>,
@@ -71,7 +75,13 @@ mod tests {
         let external = ExternalLabels::new(&region);
         let mut labels = own.to_vec();
         external.add_to(&mut labels).ok()?;
-        Some(Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value}"))).join(" "))
+        Some(
+            labels
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"))
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
     }
 
     #[test]
@@ -88,8 +98,9 @@ mod tests {
 
     #[test]
     fn a_series_that_has_all_names_is_rejected() {
-        let names = Vec::from_iter((0..=MAX_RENAMES).map(|times| PREFIX.repeat(times) + "region"));
-        let own = Vec::from_iter(names.iter().map(|name| (name.as_str(), "us")));
+        let names: Vec<_> =
+            (0..=MAX_RENAMES).map(|times| PREFIX.repeat(times) + "region").collect();
+        let own: Vec<_> = names.iter().map(|name| (name.as_str(), "us")).collect();
         assert!(with_region(&own[..MAX_RENAMES]).is_some());
         assert_eq!(with_region(&own), None);
     }

@@ -19,30 +19,37 @@ impl Field<'_> {
         self.key
     }
 
-    /// Whether it has this number, and is a message, a text or bytes.
+    /// Whether the field has this number and is length-delimited (a message, a string or bytes).
     #[inline]
     pub fn is(&self, number: u32) -> bool {
         self.key == Key::of(number, LENGTH)
     }
 
-    /// Its value, if it has this number and is a varint.
+    /// Returns the field's value if it has this number and is a varint.
     #[inline]
     pub fn varint(&self, number: u32) -> Option<u64> {
-        (self.key == Key::of(number, VARINT)).then(|| Cursor::new(self.value).varint().ok())?
+        if self.key != Key::of(number, VARINT) {
+            return None;
+        }
+        Cursor::new(self.value).varint().ok()
     }
 
-    /// Its number, if it is a message, a text or bytes.
+    /// Returns the field's number if it is length-delimited (a message, a string or bytes).
     #[inline]
     pub fn number(&self) -> Option<u32> {
-        Some(self.key.field()).filter(|number| self.is(*number))
+        let number = self.key.field();
+        self.is(number).then_some(number)
     }
 }
 
-/// The fields of a message. An error is the last element.
+/// Iterates over the fields of an encoded message. The iteration ends after the first error.
 pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, BrokenWire>> {
     std::iter::from_fn(move || {
-        let all = Some(std::mem::take(&mut message)).filter(|all| !all.is_empty())?;
-        let mut cursor = Cursor::new(all);
+        let unread = std::mem::take(&mut message);
+        if unread.is_empty() {
+            return None;
+        }
+        let mut cursor = Cursor::new(unread);
         Some(cursor.key().and_then(|key| {
             let after_key = cursor.rest();
             let value = if key == Key::of(key.field(), LENGTH) {
@@ -52,7 +59,7 @@ pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, Brok
                 &after_key[..after_key.len() - cursor.rest().len()]
             };
             message = cursor.rest();
-            Ok(Field { key, whole: &all[..all.len() - message.len()], value })
+            Ok(Field { key, whole: &unread[..unread.len() - message.len()], value })
         }))
     })
 }
@@ -74,9 +81,11 @@ pub fn put_message(out: &mut Vec<u8>, number: u32, content: &[u8]) {
     out.extend_from_slice(content);
 }
 
-/// Writes a message of the path to the items. `put_child` writes the content of a field `number`,
-/// and returns whether it has an item. Children without one are left out. `put_other` gets each
-/// other field, with its key.
+/// Rewrites one level of a request (the request, a resource block or a scope block) into `out`, and
+/// returns whether it still contains an item, such as a span.
+///
+/// `put_child` writes the content of each field `number`, and returns whether that contains an
+/// item. Children without items are dropped. `put_other` gets every other field, with its key.
 pub fn put_level<'a, E: From<BrokenWire>>(
     out: &mut Vec<u8>,
     message: &'a [u8],

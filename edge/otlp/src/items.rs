@@ -16,8 +16,10 @@ const METRIC_DATA: [u32; 5] = [5, 7, 9, 10, 11];
 /// The nesting of messages at which decoders give up.
 const MAX_LEVELS: usize = 100;
 
-/// The requests of all signals have the same field numbers down to their spans, metrics, log
-/// records or profiles. An error inside one of those is not found.
+/// Counts the spans, data points, log records or profiles of an encoded request. Errors inside an
+/// item are not detected.
+///
+/// The requests of all signals have the same field numbers down to their items.
 pub fn count_items(signal: Signal, request: &[u8]) -> Result<u64, String> {
     let mut items = 0;
     let counted = each_message::<BrokenWire>(request, 1, |resource_block| {
@@ -111,8 +113,10 @@ fn is_readable(message: &[u8], schema: Schema, levels: usize) -> bool {
     })
 }
 
-/// Some decoders refuse a key or a length that is padded to more than five bytes, and count the
-/// nesting of groups together with that of messages. No encoder of OTLP writes either.
+/// Whether a field is no protobuf group, and its key and length take at most five bytes each.
+///
+/// Some decoders refuse longer ones, and count the nesting of groups together with that of
+/// messages. No encoder of OTLP writes either.
 fn has_plain_header(field: &[u8], key: Key) -> bool {
     let has_type = |wire_type| key == Key::of(key.field(), wire_type);
     let mut bytes = field.iter();
@@ -125,9 +129,11 @@ fn has_plain_header(field: &[u8], key: Key) -> bool {
         }
 }
 
-/// Counts up to the first error, since a broken metric does not make its request invalid.
+/// Counts the data points of an encoded metric. It stops at the first error, since a broken metric
+/// does not make its request invalid.
 fn data_points(metric: &[u8]) -> u64 {
-    let data = fields(metric).flatten().filter(|field| METRIC_DATA.iter().any(|it| field.is(*it)));
+    let data =
+        fields(metric).flatten().filter(|field| METRIC_DATA.iter().any(|number| field.is(*number)));
     data.map(|field| values(field.value, 1).count() as u64).sum()
 }
 

@@ -8,7 +8,8 @@
 
 use tributary_model::{Family, Group, ModelLabel, NESTED, OVERFLOW, PEER, PEER_KIND};
 
-/// A group counts once for each so many bytes of its labels.
+/// The size of an encoded group, in bytes, for which it counts once against a limit. A group of
+/// 1,200 bytes counts three times.
 const WEIGHT_BYTES: usize = 512;
 
 /// The most specific label that an overflow group has, in the order in which they are given up.
@@ -21,14 +22,15 @@ pub(crate) enum OverflowLevel {
     /// An environment, a namespace or a model.
     Environment,
     Service,
-    /// Only labels whose values clients do not choose freely, such as the kind and the status.
+    /// The last level: the group has only labels whose values clients do not choose freely, such as
+    /// the kind and the status.
     Tenant,
 }
 
 impl OverflowLevel {
     pub(crate) const COUNT: usize = OverflowLevel::Tenant as usize + 1;
 
-    pub(crate) fn of(overflow: &Group) -> Self {
+    pub(crate) fn for_group(overflow: &Group) -> Self {
         let has = |name| overflow.dimensions.get(name).is_some();
         if has(PEER_KIND) {
             OverflowLevel::NamedPeer
@@ -90,7 +92,8 @@ pub(crate) fn is_of_model(family: &Family, dimension: &str) -> bool {
         && (ModelLabel::OF_PRICES.contains(&dimension) || dimension == ModelLabel::STATUS)
 }
 
-/// As how many groups an encoded group counts, so that the limits also bound the memory.
+/// The number of times that an encoded group counts against a limit. Groups with long labels count
+/// several times, so that the limits also bound the memory.
 pub(crate) fn overflow_weight(encoded: &[u8]) -> usize {
     encoded.len().div_ceil(WEIGHT_BYTES)
 }

@@ -35,7 +35,8 @@ const RESOURCE_ATTRIBUTES: u32 = 1;
 const KEY_VALUE_KEY: u32 = 1;
 const KEY_VALUE_VALUE: u32 = 2;
 const ANY_VALUE_STRING: u32 = 1;
-/// The most bytes by which the keys and lengths of a block and its resource grow.
+/// The most bytes by which the protobuf keys and lengths of a block and its resource grow when a
+/// pod's attributes are added.
 const FRAME_BYTES: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,9 +58,9 @@ pub enum PodKey<'a> {
 
 pub type FindPod<'a> = &'a dyn Fn(PodKey<'_>) -> Option<Arc<Pod>>;
 
-/// The pods of a Kubernetes cluster.
+/// A lookup of the pods of a Kubernetes cluster.
 pub trait PodLookup {
-    /// `sender` is the address from which the request has come.
+    /// Finds a pod by its key. `sender` is the address from which the request has come.
     fn find(&self, key: PodKey<'_>, sender: Option<IpAddr>) -> Option<Arc<Pod>>;
 }
 
@@ -69,10 +70,12 @@ impl Pod {
         [(POD_NAME, &self.name), (POD_UID, &self.uid)].into_iter().chain(others)
     }
 
-    /// The pod that a resource with this id, IP address and name stands for, or else the sender of
-    /// the request. A Collector that passes on the spans of other pods is not their pod.
+    /// Finds the pod that a resource with this id, IP address and name stands for, or else the
+    /// sender of the request. A Collector that passes on the spans of other pods is not their pod.
     pub(crate) fn from_resource(
-        [uid, ip, name]: [Option<&str>; 3],
+        uid: Option<&str>,
+        ip: Option<&str>,
+        name: Option<&str>,
         find: FindPod<'_>,
     ) -> Option<Arc<Pod>> {
         let key = match (uid, ip.and_then(|ip| ip.parse().ok())) {
@@ -118,11 +121,14 @@ pub fn add_pod_attributes(request: &[u8], find: FindPod<'_>, mut spare_bytes: us
         }
         let block_start = begin_nested(&mut out, REQUEST_BLOCKS);
         let resource_start = begin_nested(&mut out, BLOCK_RESOURCE);
-        values(block, BLOCK_RESOURCE).for_each(|part| out.extend_from_slice(part));
+        for part in values(block, BLOCK_RESOURCE) {
+            out.extend_from_slice(part);
+        }
         out.extend_from_slice(&missing);
         end_nested(&mut out, resource_start);
-        let others = fields(block).flatten().filter(|field| !field.is(BLOCK_RESOURCE));
-        others.for_each(|field| out.extend_from_slice(field.whole));
+        for field in fields(block).flatten().filter(|field| !field.is(BLOCK_RESOURCE)) {
+            out.extend_from_slice(field.whole);
+        }
         end_nested(&mut out, block_start);
     }
     out
@@ -136,18 +142,21 @@ fn missing_attributes(block: &[u8], find: FindPod<'_>) -> Vec<u8> {
         return missing;
     }
     let attributes = || {
-        let all = values(block, BLOCK_RESOURCE).flat_map(|part| values(part, RESOURCE_ATTRIBUTES));
-        all.map(|attribute| (value(attribute, KEY_VALUE_KEY), attribute))
+        values(block, BLOCK_RESOURCE)
+            .flat_map(|part| values(part, RESOURCE_ATTRIBUTES))
+            .map(|attribute| (value(attribute, KEY_VALUE_KEY), attribute))
     };
     let mut identity = [None; 3];
     for (key, attribute) in attributes() {
-        if let Some(at) = [POD_UID, POD_IP, POD_NAME].iter().position(|it| it.as_bytes() == key) {
+        if let Some(at) = [POD_UID, POD_IP, POD_NAME].iter().position(|name| name.as_bytes() == key)
+        {
             let text = value(value(attribute, KEY_VALUE_VALUE), ANY_VALUE_STRING);
             identity[at] = identity[at].or(str::from_utf8(text).ok());
         }
     }
-    let Some(pod) = Pod::from_resource(identity, find) else { return missing };
-    let mut lacking = Vec::from_iter(pod.all_attributes());
+    let [uid, ip, name] = identity;
+    let Some(pod) = Pod::from_resource(uid, ip, name, find) else { return missing };
+    let mut lacking: Vec<_> = pod.all_attributes().collect();
     for (own, _) in attributes() {
         lacking.retain(|(key, _)| key.as_bytes() != own);
     }

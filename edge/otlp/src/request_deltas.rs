@@ -25,7 +25,8 @@ pub struct RequestDeltas {
     pub windows: Vec<WindowEnd>,
     pub cells: Vec<Cell>,
     buckets: Vec<BucketOfSpan>,
-    /// What the cells of OTLP histograms have besides their first observation.
+    /// The further observations of cells that come from OTLP histograms, which are counted by
+    /// bucket.
     pub bucket_counts: Vec<BucketCount>,
     /// Keeps the cells' group indexes valid. `None` if the request was read from a journal.
     pub generation: Option<Generation>,
@@ -60,7 +61,7 @@ pub struct BucketCount {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observation {
     pub weight: Weight,
-    /// `None` if the group has no histogram.
+    /// The fine bucket of the value. `None` if the group has no histogram.
     pub bucket: Option<u16>,
     /// A duration in microseconds, or an [`Amount`](tributary_model::Amount).
     pub value: u128,
@@ -80,10 +81,12 @@ pub(crate) struct DeltasSize {
 }
 
 const END: u32 = u32::MAX;
-/// Few requests have fewer bytes than this for each of their cells and buckets.
+/// The request bytes assumed for each cell or bucket when the tables are preallocated. Few requests
+/// have less.
 const LEAST_BYTES_PER_ROW: usize = 32;
-/// The bits that are encoded below a cell's number of spans.
+/// The flag, encoded below a cell's number of spans, that says that their buckets follow.
 const HAS_BUCKETS: u64 = 1;
+/// The flag, encoded below a cell's number of spans, that says that their weight follows.
 const HAS_WEIGHT: u64 = 2;
 const FLAG_BITS: u32 = 2;
 
@@ -343,8 +346,10 @@ mod tests {
             let known = deltas.windows.iter().position(|known| known.0 == end);
             let window =
                 known.map_or_else(|| deltas.add_window(WindowEnd(end)), |known| known as u32);
-            let same = |cell: &Cell| (cell.slot, cell.window) == (GroupIndex(slot), window);
-            let cell = deltas.cells.iter().rposition(same);
+            let cell = deltas
+                .cells
+                .iter()
+                .rposition(|cell| (cell.slot, cell.window) == (GroupIndex(slot), window));
             let weight = if us % 8 == 7 { Weight(10_239) } else { Weight::ONE };
             let span =
                 Observation { weight, bucket: (slot > 0).then_some(bucket), value: us.into() };

@@ -36,7 +36,7 @@ pub enum Kind {
     /// An `AnyValue`, which can contain others to any depth.
     Value,
     Text,
-    /// This many bytes, which JSON has as hexadecimal digits.
+    /// A trace or span id of this many bytes, which JSON has as hexadecimal digits.
     Id(usize),
     Base64,
     Bool,

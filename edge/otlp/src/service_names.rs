@@ -12,7 +12,8 @@ pub struct ServiceNames {
     templates: Arc<ServiceTemplates>,
     /// Whether learned templates apply. A route then also replaces a path that none matches.
     uses_learned: bool,
-    /// It is built for the first span, since most changes of the tenant registry do not concern it.
+    /// The matcher for the templates. It is built at the first span, since most changes of the
+    /// tenant registry do not concern it.
     matcher: OnceLock<TemplateMatcher>,
     /// Whether the cores want a sample of the names.
     pub is_sampled: bool,
@@ -27,7 +28,7 @@ pub struct OriginalName {
 }
 
 impl ServiceNames {
-    /// Without `uses_learned`, only pinned templates apply.
+    /// Prepares the templates of a service. Unless `uses_learned` is true, only pinned ones apply.
     pub fn new(templates: Arc<ServiceTemplates>, uses_learned: bool) -> Self {
         let uses_learned = uses_learned && templates.has_learned();
         ServiceNames { templates, uses_learned, ..ServiceNames::default() }

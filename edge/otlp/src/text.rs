@@ -86,10 +86,10 @@ fn base64(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for part in bytes.chunks(3) {
-        let bits = part
-            .iter()
-            .enumerate()
-            .fold(0u32, |bits, (at, byte)| bits | u32::from(*byte) << (16 - 8 * at));
+        let mut bits = 0;
+        for (at, byte) in part.iter().enumerate() {
+            bits |= u32::from(*byte) << (16 - 8 * at);
+        }
         for at in 0..4 {
             let digit = DIGITS[(bits >> (18 - 6 * at)) as usize & 63];
             text.push(if at <= part.len() { char::from(digit) } else { '=' });
@@ -104,16 +104,17 @@ mod tests {
 
     use super::*;
 
-    fn of(value: Value) -> AnyValue {
+    fn any_value(value: Value) -> AnyValue {
         AnyValue { value: Some(value) }
     }
 
     #[test]
     fn lists_and_maps_are_json() {
-        let list = ArrayValue { values: vec![of(Value::IntValue(1)), AnyValue { value: None }] };
+        let list =
+            ArrayValue { values: vec![any_value(Value::IntValue(1)), AnyValue { value: None }] };
         let pair = |key: &str, value| KeyValue {
             key: key.into(),
-            value: Some(of(value)),
+            value: Some(any_value(value)),
             ..Default::default()
         };
         let map = KeyValueList {
@@ -124,7 +125,7 @@ mod tests {
             ],
         };
         let expected = r#"{"a":"say \"no\"","b":[1,null],"c":"YW55"}"#;
-        assert_eq!(text(&of(Value::KvlistValue(map))), expected);
+        assert_eq!(text(&any_value(Value::KvlistValue(map))), expected);
     }
 
     #[test]

@@ -205,8 +205,8 @@ pub(crate) fn each_message_range<E: From<BrokenWire>>(
         let key = fields.key_or(Key::of(field, LENGTH))?;
         if key == Key::of(field, LENGTH) {
             let len = fields.bytes()?.len();
-            let behind = end - fields.0.len();
-            visit(behind - len..behind)?;
+            let value_end = end - fields.0.len();
+            visit(value_end - len..value_end)?;
         } else if key.field() == field {
             return Err(BrokenWire::WireType(field).into());
         } else {

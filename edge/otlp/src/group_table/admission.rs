@@ -15,12 +15,13 @@ use super::service_counts::{Admission, LabelCount, ServiceCount};
 use super::table::{Interned, Table, volatile_family};
 use crate::overflow::{OverflowLevel, overflow_group};
 
-/// A new value of an exploding label is frequent after so many spans.
+/// The number of spans after which a new value of an exploding label counts as frequent.
 const FREQUENT_SPANS: usize = 10;
-/// It needs one span more for each so many frequent groups that its service has. So ids that come in
-/// bursts cannot take the capacity of the values that are really frequent.
+/// The number of a service's frequent groups that raise by one the spans which a new value needs to
+/// count as frequent. So ids that come in bursts cannot take the capacity of the values that are
+/// really frequent.
 const GROUPS_PER_FURTHER_SPAN: usize = 4;
-/// A label with fewer values is not to blame for the size of its service.
+/// The minimum number of values that a label needs to be blamed for the size of its service.
 const MIN_GROWING_VALUES: usize = 8;
 
 /// A group that a request needs.
@@ -28,9 +29,9 @@ const MIN_GROWING_VALUES: usize = 8;
 pub struct WantedGroup<'a> {
     pub id: GroupId,
     pub encoded: &'a [u8],
-    /// Its spans in the request.
+    /// The number of the group's spans in the request.
     pub spans: u32,
-    /// Whether its span name is a template, a route, or a name that is kept.
+    /// True if the group's span name is a template, a route, or a name that is kept.
     pub has_template: bool,
 }
 
@@ -57,7 +58,7 @@ impl Table {
             return self.interned(slot, false);
         }
         let available = self.tenant_capacity(tenant, volatile_family(encoded), capacity);
-        let service = self.services.of(tenant, encoded);
+        let service = self.services.for_group(tenant, encoded);
         match self.judge(tenant, wanted, &service, available) {
             Verdict::Admit(admission) => {
                 let slot = self.add(tenant, id, encoded, admission);
@@ -81,7 +82,7 @@ impl Table {
         if available.in_table > 0 && self.remembered.has(wanted.id) {
             return Verdict::Admit(Admission::Ordinary);
         }
-        let limits = self.tenant_limits.of(&self.tenants[tenant as usize]);
+        let limits = self.tenant_limits.for_tenant(&self.tenants[tenant as usize]);
         let max_values = limits.label_values;
         let is_within_share = available.is_within_share(service.groups);
         let sizes = service.labels.iter().map(|count| (count.label, count.values));
@@ -93,7 +94,7 @@ impl Table {
                 || restricted.iter().any(|name| name == label.0)
         };
         let with_new_value = service.labels.iter().filter(|count| count.is_new_value);
-        let mut new = Vec::from_iter(with_new_value.clone().filter(|count| is_exploding(count)));
+        let mut new: Vec<_> = with_new_value.clone().filter(|count| is_exploding(count)).collect();
         if new.is_empty() && is_within_share {
             return Verdict::Admit(Admission::Ordinary);
         }
@@ -104,7 +105,7 @@ impl Table {
         }
         // The other half of the capacity for exceptions is for the groups that have lost a label.
         if 2 * service.exceptions >= available.free() {
-            let labels = Vec::from_iter(new.iter().map(|new| new.label));
+            let labels: Vec<_> = new.iter().map(|new| new.label).collect();
             return Verdict::DropLabels(if labels.is_empty() { largest } else { labels });
         }
 
@@ -118,7 +119,7 @@ impl Table {
             }
             new.values / 2 < max_values && candidates.add(new.key, wanted.spans) >= needed_spans
         };
-        let rare = Vec::from_iter(new.iter().filter(|new| !stays(new)).map(|new| new.label));
+        let rare: Vec<_> = new.iter().filter(|new| !stays(new)).map(|new| new.label).collect();
         if !rare.is_empty() {
             return Verdict::DropLabels(rare);
         }
@@ -135,7 +136,9 @@ impl Table {
         may_add: bool,
     ) -> u32 {
         let mut group = Group::decode(&mut Reader::new(encoded)).expect("a walker has encoded it");
-        labels.iter().for_each(|label| label.remove_from(&mut group));
+        for label in labels {
+            label.remove_from(&mut group);
+        }
         group.dimensions.set(OVERFLOW, "true");
         let id = group.id(&self.tenants[tenant as usize]);
         match self.find(id) {
@@ -153,7 +156,7 @@ impl Table {
             if let Some(slot) = self.find(id) {
                 return slot;
             }
-            let level = OverflowLevel::of(&overflow);
+            let level = OverflowLevel::for_group(&overflow);
             if self.usage[tenant as usize].overflow_groups[level as usize] < level.limit() {
                 return self.add(tenant, id, &encode(&overflow), Admission::Overflow(level));
             }

@@ -2,15 +2,14 @@
 
 use super::table::Table;
 
-/// The reserves of all tenants together are this fraction of the memory for groups, which they can
-/// exceed by as much.
+/// The reserves of all tenants together are 1/16 of the memory for groups. The table can exceed its
+/// memory limit by that much.
 const RESERVE_FRACTION: usize = 16;
-/// The memory of a group beside its encoding, with two open windows.
+/// The typical memory of a group in bytes, without its encoding and with two open windows.
 const USUAL_GROUP_BYTES: usize = 512;
-/// Each volatile family gets at most this fraction of the table. It also has a limit of its own,
-/// which is this fraction of its tenant's.
+/// Each volatile family may use at most 1/4 of the table, and at most 1/4 of its tenant's limit.
 const VOLATILE_FRACTION: usize = 4;
-/// A service with fewer groups may take the last ones of the table.
+/// A service with fewer groups than this may still add groups when the table is nearly full.
 const SMALL_SERVICE_GROUPS: usize = 16;
 
 /// The limits of the table at one moment.
@@ -24,7 +23,7 @@ pub(super) struct TableCapacity {
 /// The capacity for a tenant's groups of one volatile family, or of all other families.
 #[derive(Clone, Copy)]
 pub(super) struct TenantCapacity {
-    /// About so many more fit into the tenant's share of the table.
+    /// The approximate number of further groups that fit into the tenant's share of the table.
     pub(super) in_table: usize,
     pub(super) limit: usize,
     pub(super) used: usize,
@@ -35,13 +34,13 @@ impl TenantCapacity {
         self.in_table.min(self.by_limit())
     }
 
-    /// Whether a service with so many groups may add one.
+    /// Whether a service that already has `groups` groups may add another one.
     pub(super) fn is_within_share(self, groups: usize) -> bool {
         self.in_table > 0 && groups < self.in_table.max(SMALL_SERVICE_GROUPS).min(self.by_limit())
     }
 
-    /// With twice the limit, one service can have the whole limit, and the others still have
-    /// capacity.
+    /// The number of further groups that the tenant's limit allows. It counts up to twice the
+    /// limit, so that one service can use the whole limit and the others still have capacity.
     fn by_limit(self) -> usize {
         self.limit.saturating_mul(2).saturating_sub(self.used)
     }
@@ -56,19 +55,20 @@ impl Table {
     ) -> TenantCapacity {
         let own = self.usage[tenant as usize];
         let in_table = self.free_in_table(tenant, capacity);
-        let limit = self.tenant_limits.of(&self.tenants[tenant as usize]).groups;
+        let limit = self.tenant_limits.for_tenant(&self.tenants[tenant as usize]).groups;
         let Some(family) = volatile else {
             let used = own.groups - own.volatile_groups.iter().sum::<usize>();
             return TenantCapacity { in_table, limit, used };
         };
         let size = capacity.groups.min(capacity.bytes / USUAL_GROUP_BYTES) / VOLATILE_FRACTION;
-        let of_all = self.usage.iter().map(|usage| usage.volatile_groups[family]).sum();
+        let used_by_all_tenants =
+            self.usage.iter().map(|usage| usage.volatile_groups[family]).sum();
         let used = own.volatile_groups[family];
-        let in_table = in_table.min(self.share_of(size.saturating_sub(of_all), used));
+        let in_table = in_table.min(self.share_of(size.saturating_sub(used_by_all_tenants), used));
         TenantCapacity { in_table, limit: limit / VOLATILE_FRACTION, used }
     }
 
-    /// Whether the labels of a volatile family may take so many more bytes.
+    /// Whether a tenant's groups of a volatile family may grow by `more` bytes of labels.
     pub(super) fn has_bytes(
         &self,
         tenant: u32,
@@ -100,7 +100,8 @@ impl Table {
         groups.min(bytes.div_ceil(USUAL_GROUP_BYTES))
     }
 
-    /// How much of what is free a tenant can take, until it has as much as remains.
+    /// Returns how much of `free` a tenant that already uses `own` may take. If tenants share the
+    /// table, it may grow until it has as much as remains free. Otherwise it may take all.
     fn share_of(&self, free: usize, own: usize) -> usize {
         if self.tenant_limits.is_shared { free.saturating_sub(own).div_ceil(2) } else { free }
     }

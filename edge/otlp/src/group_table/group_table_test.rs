@@ -7,10 +7,10 @@ use super::*;
 use crate::overflow::OverflowLevel;
 
 fn intern(groups: &GroupTable, name: &str) -> Interned {
-    intern_of(groups, "default", Group { span_name: name.into(), ..Group::default() })
+    intern_group(groups, "default", Group { span_name: name.into(), ..Group::default() })
 }
 
-fn intern_of(groups: &GroupTable, tenant: &str, group: Group) -> Interned {
+fn intern_group(groups: &GroupTable, tenant: &str, group: Group) -> Interned {
     let tenant = Tenant::new(tenant).unwrap();
     let mut w = Writer::new();
     group.encode(&mut w);
@@ -62,8 +62,9 @@ fn a_full_tenant_keeps_its_services_apart_and_leaves_capacity_for_others() {
         ..TenantLimits::default()
     });
     let own_groups = |tenant, services| {
-        let all = (0..services).map(|number| intern_of(&groups, tenant, service_group(number)));
-        all.filter(|group| !group.overflowed).count()
+        let interned =
+            (0..services).map(|number| intern_group(&groups, tenant, service_group(number)));
+        interned.filter(|group| !group.overflowed).count()
     };
     assert_eq!(own_groups("small", 10), 6, "small services get up to twice the limit");
     assert_eq!(groups.len(), 10, "each service has an overflow group");
@@ -75,11 +76,11 @@ fn a_full_tenant_keeps_its_services_apart_and_leaves_capacity_for_others() {
 
 /// The service and the dimensions of the group in which the spans of `group` count.
 fn counted_in(groups: &GroupTable, group: Group) -> String {
-    let slot = intern_of(groups, "default", group).slot;
+    let slot = intern_group(groups, "default", group).slot;
     let counted = Group::decode(&mut Reader::new(groups.read().get(slot).encoded)).unwrap();
     let labels = counted.dimensions.iter().filter(|(name, _)| !name.starts_with("otel."));
     let values = labels.map(|(_, value)| value);
-    Vec::from_iter([counted.service.as_str()].into_iter().chain(values)).join(" ")
+    [counted.service.as_str()].into_iter().chain(values).collect::<Vec<_>>().join(" ")
 }
 
 fn call(service: &str, environment: &str, peer: &str, peer_kind: &str) -> Group {

@@ -37,16 +37,16 @@ pub use self::generation::Generation;
 pub(crate) use self::generation::PastGeneration;
 pub use self::limits::{GroupLimits, TenantLimits};
 use self::remembered::RememberedGroups;
-use self::table::{GroupEntry, RetiredGroups, SlotState, Table, TenantUsage, volatile_family};
+use self::table::{GroupEntry, RetiredGroups, SlotState, Table, volatile_family};
 pub use self::table::{GroupIndex, GroupNumber, Interned};
 
-/// The ids of retired groups take at most this fraction of the memory for groups.
+/// The ids of retired groups take at most 1/16 of the memory for groups.
 const REMEMBERED_FRACTION: usize = 16;
 
 #[derive(Debug)]
 pub struct GroupTable {
     limit: usize,
-    /// See [`GroupTable::set_memory`].
+    /// The memory budget of all groups, in bytes. See [`GroupTable::set_memory`].
     limit_bytes: AtomicUsize,
     other_bytes: AtomicUsize,
     table: RwLock<Table>,
@@ -111,8 +111,17 @@ impl GroupTable {
     /// The memory of each tenant's active groups, in bytes.
     pub fn bytes_by_tenant(&self) -> Vec<(Tenant, usize)> {
         let table = self.table.read();
-        let bytes = |of: &TenantUsage| of.groups * size_of::<GroupEntry>() + of.encoded_bytes;
-        table.tenants.iter().cloned().zip(table.usage.iter().map(bytes)).collect()
+        table
+            .tenants
+            .iter()
+            .cloned()
+            .zip(
+                table
+                    .usage
+                    .iter()
+                    .map(|usage| usage.groups * size_of::<GroupEntry>() + usage.encoded_bytes),
+            )
+            .collect()
     }
 
     /// The number of active groups.
@@ -217,7 +226,8 @@ impl GroupTable {
         table.remembered.encode(active.map(|entry| entry.id))
     }
 
-    /// Takes what an earlier process has [encoded](Self::encode_known). False if it is damaged.
+    /// Loads the group ids that an earlier process has [encoded](Self::encode_known). Returns false
+    /// if the data is corrupt.
     pub fn load_known(&self, encoded: &[u8]) -> bool {
         let Some(remembered) = RememberedGroups::decode(encoded) else { return false };
         self.table.write().remembered = remembered;
@@ -246,7 +256,7 @@ impl Definitions<'_> {
         Definition { id, aggregate, number, tenant, tenant_at, encoded }
     }
 
-    /// All tenants. They are never removed.
+    /// Returns all tenants that have had groups, by their index. Tenants are never removed.
     pub fn tenants(&self) -> &[Tenant] {
         &self.0.tenants
     }

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_model::GroupId;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The memory of an id in a set.
+/// The memory of one id in a `BTreeSet`, in bytes.
 const ID_BYTES: usize = 16;
 
 /// The lower halves of the ids of groups, by the last day on which they were active.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RememberedGroups {
-    /// The days since 1970.
+    /// The current day, counted from 1970.
     day: i64,
     today: BTreeSet<u64>,
     yesterday: BTreeSet<u64>,
@@ -25,7 +25,8 @@ impl RememberedGroups {
         [&self.today, &self.yesterday].iter().any(|ids| ids.contains(&(id.0 as u64)))
     }
 
-    /// If tenants share the edge, each may have as many of today's ids as still fit.
+    /// Remembers a group as active today, unless the ids would exceed `max_bytes`. If tenants share
+    /// the edge, each may have only as many of today's ids as still fit.
     pub(super) fn add(&mut self, id: GroupId, tenant: u32, is_shared: bool, max_bytes: usize) {
         let own = self.added.get(&tenant).copied().unwrap_or(0);
         if is_shared && (self.today.len() + own) * ID_BYTES >= max_bytes {
@@ -57,7 +58,7 @@ impl RememberedGroups {
         let head = [self.day as u64, self.yesterday.len() as u64];
         let ids = self.yesterday.iter().chain(&self.today).copied();
         let numbers = head.into_iter().chain(ids).chain(active.map(|id| id.0 as u64));
-        let mut encoded = Vec::from_iter(numbers.flat_map(u64::to_le_bytes));
+        let mut encoded: Vec<_> = numbers.flat_map(u64::to_le_bytes).collect();
         encoded.extend(xxh3_64(&encoded).to_le_bytes());
         encoded
     }
@@ -68,8 +69,8 @@ impl RememberedGroups {
             .filter(|(numbers, checksum)| xxh3_64(numbers).to_le_bytes() == **checksum)?;
         let mut numbers = numbers.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let day = numbers.next()? as i64;
-        let of_yesterday = numbers.next()? as usize;
-        let yesterday = numbers.by_ref().take(of_yesterday).collect();
+        let yesterday_len = numbers.next()? as usize;
+        let yesterday = numbers.by_ref().take(yesterday_len).collect();
         Some(RememberedGroups { day, yesterday, today: numbers.collect(), added: BTreeMap::new() })
     }
 }

@@ -8,9 +8,7 @@ use std::hash::{BuildHasher, Hash};
 
 use tributary_model::{Family, Field, Group, LimitedLabel};
 
-use crate::overflow::{OverflowLevel, overflow_weight};
-
-use crate::overflow::is_of_model;
+use crate::overflow::{OverflowLevel, is_of_model, overflow_weight};
 
 /// The memory for each unit of a map's capacity.
 const ENTRY_BYTES: usize = 20;
@@ -33,10 +31,12 @@ pub(super) struct ServiceCounts(HashMap<u64, u32>);
 /// The counts that concern one group. Groups with long labels count several times.
 pub(super) struct ServiceCount<'a> {
     pub(super) name: &'a str,
-    /// The ordinary groups.
+    /// The number of the service's groups that were admitted as [`Admission::Ordinary`].
     pub(super) groups: usize,
-    /// All exceptions, and those among them that are frequent.
+    /// The number of the service's groups that were admitted as exceptions, including frequent
+    /// ones.
     pub(super) exceptions: usize,
+    /// The number of the service's groups that were admitted as [`Admission::Frequent`].
     pub(super) frequent: usize,
     pub(super) labels: Vec<LabelCount<'a>>,
 }
@@ -44,28 +44,37 @@ pub(super) struct ServiceCount<'a> {
 pub(super) struct LabelCount<'a> {
     pub(super) label: LimitedLabel<'a>,
     pub(super) values: usize,
-    /// Identifies the group's value of the label in its service.
+    /// The hash that identifies this value of the label within its service.
     pub(super) key: u64,
     pub(super) is_new_value: bool,
 }
 
-/// The spans of a tenant's values that were refused. Rare ones are forgotten when it is full.
+/// Counts the spans of a tenant's refused label values, to find those that are frequent. Rare
+/// values are evicted when the map is full.
 #[derive(Debug, Default)]
 pub(super) struct Candidates(HashMap<u64, u32>);
 
+/// What [`ServiceCounts`] reads from an encoded group.
+struct ParsedGroup<'a> {
+    service_name: &'a str,
+    /// The hash of the tenant, the family and the service.
+    service_key: u64,
+    labels: Vec<(LimitedLabel<'a>, &'a str)>,
+}
+
 impl ServiceCounts {
-    pub(super) fn of<'a>(&self, tenant: u32, encoded: &'a [u8]) -> ServiceCount<'a> {
-        let (name, service, labels) = self.read(tenant, encoded);
+    pub(super) fn for_group<'a>(&self, tenant: u32, encoded: &'a [u8]) -> ServiceCount<'a> {
+        let ParsedGroup { service_name, service_key, labels } = self.parse(tenant, encoded);
         let get = |key| self.0.get(&key).map_or(0, |count| *count as usize);
-        let admitted_as = |admission: Admission| get(self.key((service, admission)));
+        let admitted_as = |admission: Admission| get(self.key((service_key, admission)));
         let count = |(label, value)| {
-            let of_label = self.key((service, label));
-            let key = self.key((of_label, value));
-            LabelCount { label, values: get(of_label), key, is_new_value: get(key) == 0 }
+            let label_key = self.key((service_key, label));
+            let key = self.key((label_key, value));
+            LabelCount { label, values: get(label_key), key, is_new_value: get(key) == 0 }
         };
         let frequent = admitted_as(Admission::Frequent);
         ServiceCount {
-            name,
+            name: service_name,
             groups: admitted_as(Admission::Ordinary),
             exceptions: frequent + admitted_as(Admission::Exception),
             frequent,
@@ -73,18 +82,19 @@ impl ServiceCounts {
         }
     }
 
-    /// Adds a group with the `sign` 1, and removes it with -1.
+    /// Updates the counts of a group's service and labels. `sign` is 1 to add the group, and -1 to
+    /// remove it.
     pub(super) fn update(&mut self, tenant: u32, encoded: &[u8], admission: Admission, sign: i32) {
         let has_no_service = Family::from_encoded(encoded) == Some(Family::Otlp);
         if has_no_service || matches!(admission, Admission::Overflow(_)) {
             return;
         }
-        let (_, service, labels) = self.read(tenant, encoded);
-        self.change(self.key((service, admission)), sign * overflow_weight(encoded) as i32);
+        let ParsedGroup { service_key, labels, .. } = self.parse(tenant, encoded);
+        self.change(self.key((service_key, admission)), sign * overflow_weight(encoded) as i32);
         for (label, value) in labels {
-            let of_label = self.key((service, label));
-            if self.change(self.key((of_label, value)), sign) {
-                self.change(of_label, sign);
+            let label_key = self.key((service_key, label));
+            if self.change(self.key((label_key, value)), sign) {
+                self.change(label_key, sign);
             }
         }
     }
@@ -93,7 +103,7 @@ impl ServiceCounts {
         self.0.capacity() * ENTRY_BYTES
     }
 
-    /// Returns whether the count was zero, or is now.
+    /// Adds `by` to a count. Returns true if the count was zero before, or is zero now.
     fn change(&mut self, key: u64, by: i32) -> bool {
         let before = self.0.remove(&key).unwrap_or(0);
         let after = before.saturating_add_signed(by);
@@ -103,12 +113,7 @@ impl ServiceCounts {
         before == 0 || after == 0
     }
 
-    /// Returns a group's service, the key of that, and the group's labels with their values.
-    fn read<'a>(
-        &self,
-        tenant: u32,
-        encoded: &'a [u8],
-    ) -> (&'a str, u64, Vec<(LimitedLabel<'a>, &'a str)>) {
+    fn parse<'a>(&self, tenant: u32, encoded: &'a [u8]) -> ParsedGroup<'a> {
         let mut service = "";
         let mut labels = Vec::new();
         let family = Group::read_fields(encoded, |field, value| match field {
@@ -117,21 +122,24 @@ impl ServiceCounts {
         });
         let family = family.unwrap_or_default();
         labels.retain(|(label, _)| !is_of_model(&family, label.0));
-        (service, self.key((tenant, family.tag(), service)), labels)
+        let service_key = self.key((tenant, family.tag(), service));
+        ParsedGroup { service_name: service, service_key, labels }
     }
 
-    fn key(&self, of: impl Hash) -> u64 {
-        self.0.hasher().hash_one(of)
+    fn key(&self, value: impl Hash) -> u64 {
+        self.0.hasher().hash_one(value)
     }
 }
 
 impl Candidates {
-    /// Returns the spans of the value so far.
+    /// Adds `spans` to the count of the value with this key, and returns the new count.
     pub(super) fn add(&mut self, key: u64, spans: u32) -> usize {
         if self.0.len() >= MAX_CANDIDATES {
             self.0.retain(|_, spans| *spans > 1);
             while self.0.len() > MAX_CANDIDATES / 2 {
-                self.0.values_mut().for_each(|spans| *spans /= 2);
+                for spans in self.0.values_mut() {
+                    *spans /= 2;
+                }
                 self.0.retain(|_, spans| *spans > 0);
             }
         }

@@ -9,7 +9,7 @@ const VERSION: &str = "service.version";
 
 /// Takes `service/name/version`, and returns the same of the group in which the spans count.
 fn counted_with(groups: &GroupTable, labels: &str, spans: u32) -> String {
-    let [service, name, version] = Vec::from_iter(labels.split('/'))[..] else {
+    let [service, name, version] = labels.split('/').collect::<Vec<_>>()[..] else {
         panic!("{labels}")
     };
     let dimensions = Labels::from_pairs([(VERSION, version)]);
@@ -41,7 +41,9 @@ fn flooded_tables() -> [GroupTable; 3] {
         table(usize::MAX, GroupLimits { groups: 500, ..GroupLimits::default() }),
         table(usize::MAX, GroupLimits { label_values: 300, ..GroupLimits::default() }),
     ];
-    tables.iter().for_each(|groups| flood(groups, 0..1000));
+    for groups in &tables {
+        flood(groups, 0..1000);
+    }
     tables
 }
 
@@ -79,7 +81,9 @@ fn a_frequent_value_gets_in_during_a_flood() {
 #[test]
 fn ids_that_come_in_bursts_leave_capacity_for_frequent_values() {
     for groups in flooded_tables() {
-        (0..1000).for_each(|id| _ = counted_with(&groups, &format!("names/burst-{id}/1"), 20));
+        for id in 0..1000 {
+            counted_with(&groups, &format!("names/burst-{id}/1"), 20);
+        }
         assert_eq!(counted_with(&groups, "names/login/1", 100), "names/login/1");
     }
 }

@@ -24,7 +24,7 @@ pub struct GroupNumber(pub u32);
 pub struct Interned {
     pub slot: GroupIndex,
     pub number: GroupNumber,
-    /// A limit was reached, so this group lacks labels of the one that was wanted.
+    /// True if a limit was reached, so that this group lacks labels of the one that was wanted.
     pub overflowed: bool,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Table {
     pub(super) encoded_bytes: usize,
 }
 
-/// The active groups of a tenant.
+/// The number and size of a tenant's active groups.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TenantUsage {
     pub(super) groups: usize,
@@ -54,7 +54,7 @@ pub(super) struct TenantUsage {
     pub(super) overflow_groups: [usize; OverflowLevel::COUNT],
     /// The number of the tenant's groups in each volatile family.
     pub(super) volatile_groups: [usize; Family::VOLATILE.len()],
-    /// The part of `encoded_bytes` that each of these families has.
+    /// The part of `encoded_bytes` that belongs to each volatile family.
     pub(super) volatile_bytes: [usize; Family::VOLATILE.len()],
     pub(super) encoded_bytes: usize,
 }
@@ -203,7 +203,8 @@ impl Table {
         slots
     }
 
-    /// Oldest generation first: a request of an older generation may also refer to indexes that
+    /// Frees the indexes of retired groups to which no request can refer any more. It goes from the
+    /// oldest generation on, since a request of an older generation may also refer to indexes that
     /// were retired later.
     pub(super) fn free_retired(&mut self) {
         while let Some(oldest) = self.retired.first()
@@ -245,7 +246,7 @@ pub(super) fn volatile_family(encoded: &[u8]) -> Option<usize> {
     Family::VOLATILE.iter().position(|volatile| *volatile == family)
 }
 
-/// The id is already a hash.
+/// The hash table's hash of a group: the low half of its id, which is already a hash.
 fn hash(id: GroupId) -> u64 {
     id.0 as u64
 }

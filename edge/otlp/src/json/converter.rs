@@ -14,7 +14,8 @@ use crate::schema::{self, Field, Kind, Schema, Shape};
 const MAX_VALUE_LEVELS: usize = 31;
 /// Spare capacity for a scalar field, and for the lengths of all messages that are still open.
 const SPARE_BYTES: usize = 512;
-/// No field has a longer name, even if all of its letters are escaped.
+/// The maximum length of a field name in bytes. No known name is longer, even if all of its letters
+/// are escaped.
 const MAX_NAME_BYTES: usize = 200;
 const STRING_VALUE: u32 = 1;
 
@@ -23,14 +24,15 @@ type Result<T> = std::result::Result<T, JsonError>;
 pub(super) struct Converter<'a> {
     scanner: Scanner<'a>,
     out: Vec<u8>,
-    /// The capacity with which `out` begins. Protobuf takes less than half of most JSON.
+    /// The initial capacity of `out`, in bytes. Protobuf takes less than half of most JSON.
     expected_bytes: usize,
     limit_bytes: usize,
     reserve: &'a mut dyn FnMut(usize) -> bool,
-    /// The number of values of attributes that contain the current one.
+    /// The nesting depth of the attribute value that is being converted.
     value_levels: usize,
-    /// The items in `out`, and those that were removed from it.
+    /// The number of items (spans, log records or data points) in `out`.
     items: u64,
+    /// The number of items that were removed from `out` because they are invalid.
     rejected: u64,
     first_rejection: Option<WrongValue>,
     first_hashed_id: Option<WrongValue>,
@@ -288,8 +290,8 @@ impl<'a> Converter<'a> {
 /// Finds a field by its name in lower camel case, or else in snake case.
 #[inline]
 fn find(schema: Schema, name: Text<'_>) -> Option<&'static Field> {
-    let usual = schema.iter().find(|field| field.name.as_bytes() == name.written);
-    usual.or_else(|| find_unusual(schema, name))
+    let exact = schema.iter().find(|field| field.name.as_bytes() == name.written);
+    exact.or_else(|| find_unusual(schema, name))
 }
 
 #[cold]

@@ -133,7 +133,7 @@ fn invalid_span_costs_only_itself() {
     ] {
         let json = request(&format!("{{\"name\":\"a\"}},\n{invalid},{{\"name\":\"b\"}}"));
         let converted = convert(Signal::Traces, &json).unwrap();
-        let names = Vec::from_iter(spans_of(&converted).into_iter().map(|span| span.name));
+        let names: Vec<_> = spans_of(&converted).into_iter().map(|span| span.name).collect();
         assert_eq!((names, converted.rejected), (vec!["a".to_owned(), "b".to_owned()], 1));
         let problem = converted.problem.unwrap();
         assert!(

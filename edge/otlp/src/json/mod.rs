@@ -32,9 +32,9 @@ use crate::schema;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Converted {
     pub protobuf: Vec<u8>,
-    /// The number of items that it lacks, because they are invalid.
+    /// The number of invalid items that were dropped from the request.
     pub rejected: u64,
-    /// What was wrong with the first of those items, or else a warning for the client.
+    /// What was wrong with the first dropped item, or else a warning for the client.
     pub problem: Option<String>,
 }
 

@@ -93,7 +93,8 @@ fn put_fixed64(out: &mut Vec<u8>, number: u32, bits: u64) {
     out.extend(bits.to_le_bytes());
 }
 
-/// An id is empty or has `bytes`. Other servers reject a whole request for one of another length.
+/// Writes a trace or span id of `bytes` bytes from hex or base64. Returns `None` for another
+/// length, for which other servers would reject the whole request. An id of zeros is omitted.
 fn put_id(out: &mut Vec<u8>, number: u32, bytes: usize, text: &[u8]) -> Option<()> {
     // Some clients write "0" for a parent that does not exist.
     if text.iter().all(|digit| *digit == b'0') {
@@ -123,7 +124,7 @@ fn put_base64(out: &mut Vec<u8>, number: u32, text: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// The JSON of protobuf allows both alphabets.
+/// Chooses the standard or the URL-safe base64 alphabet for a text. Protobuf's JSON allows both.
 fn base64_for(text: &[u8]) -> &'static GeneralPurpose {
     if text.iter().any(|byte| matches!(byte, b'-' | b'_')) { &BASE64_FOR_URLS } else { &BASE64 }
 }

@@ -49,7 +49,7 @@ impl<'a> Scanner<'a> {
         &self.json[position..self.at]
     }
 
-    /// Words a position for an error message. Columns count bytes.
+    /// Formats a position as line and column, for an error message. Columns count bytes.
     pub(super) fn describe(&self, position: usize) -> String {
         let lines = || self.json[..position].rsplit(|byte| *byte == b'\n');
         let column = 1 + lines().next().map_or(0, <[u8]>::len);
@@ -251,8 +251,11 @@ fn unicode_escape(text: &[u8]) -> (char, usize) {
 /// The UTF-16 code unit of the JSON escape `\uXXXX` with which `text` begins.
 pub fn escaped_code_unit(text: &[u8]) -> Option<u16> {
     let digits = text.strip_prefix(b"\\u")?.first_chunk::<4>()?;
-    let add = |unit: u16, digit: &u8| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16);
-    digits.iter().try_fold(0, add)
+    let mut unit = 0;
+    for digit in digits {
+        unit = unit << 4 | char::from(*digit).to_digit(16)? as u16;
+    }
+    Some(unit)
 }
 
 /// The number of bytes before the first quote, backslash or control character. Strings are most of

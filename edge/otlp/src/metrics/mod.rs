@@ -17,8 +17,8 @@ mod sink;
 mod translation;
 mod translator;
 
-pub use points::Measure;
+pub use points::{Measure, Temporality};
 pub use problem::InvalidMetrics;
-pub use sink::{PointSeries, SeriesSink, Temporality};
+pub use sink::{PointSeries, SeriesSink};
 pub use translation::{Translated, translate};
 pub use translator::Translator;

@@ -9,7 +9,7 @@ use crate::text::text;
 
 pub(super) type LabelMap = BTreeMap<String, String>;
 
-/// Symbols, each with its word.
+/// A table of unit symbols with the words that replace them, such as `("s", "seconds")`.
 type Words<'a> = &'a [(&'a str, &'a str)];
 
 /// The units of UCUM that have a word.
@@ -52,10 +52,11 @@ const PER_UNITS: [(&str, &str); 7] = [
     ("y", "year"),
 ];
 
-/// Appends the unit unless the name has it, and moves `suffix` to the end. It is empty if the name
-/// has no letter or digit.
+/// Translates the name of an OTLP metric to its Prometheus name. It appends the unit unless the
+/// name has it, and moves `suffix` to the end. The result is empty if the name has no letter or
+/// digit.
 pub(super) fn metric_name(name: &str, unit: &str, suffix: Option<&str>) -> String {
-    let mut parts = Vec::from_iter(words(name));
+    let mut parts: Vec<_> = words(name).collect();
     let units = unit_parts(unit);
     if parts.is_empty() {
         return String::new();
@@ -85,15 +86,17 @@ pub(super) fn label_name(key: &str) -> String {
     }
 }
 
-/// The values of keys that give the same label are joined with semicolons, in the order of the
-/// keys.
+/// Converts attributes to labels. The values of keys that give the same label are joined with
+/// semicolons, in the order of the keys.
 pub(super) fn labels_of<'a>(attributes: impl IntoIterator<Item = &'a KeyValue>) -> LabelMap {
-    let mut attributes = Vec::from_iter(attributes);
+    let mut attributes: Vec<_> = attributes.into_iter().collect();
     let mut labels = LabelMap::new();
     attributes.sort_by_key(|attribute| &attribute.key);
     for attribute in attributes {
         let value = labels.entry(label_name(&attribute.key)).or_default();
-        value.extend((!value.is_empty()).then_some(';'));
+        if !value.is_empty() {
+            value.push(';');
+        }
         value.push_str(&text_of(attribute));
     }
     labels
@@ -103,18 +106,20 @@ pub(super) fn text_of(attribute: &KeyValue) -> String {
     attribute.value.as_ref().map(text).unwrap_or_default()
 }
 
-/// A part in braces, such as `{request}`, is only a remark.
+/// Translates a unit to the parts of a metric name: `By/s` becomes `bytes` and `per_second`. A part
+/// in braces, such as `{request}`, is only an annotation and is dropped.
 fn unit_parts(unit: &str) -> Vec<String> {
-    let translate = |(part, (prefix, table)): (&str, (&str, Words))| {
+    let mut parts = Vec::new();
+    let tables: [(&str, Words); 2] = [("", &UNITS), ("per_", &PER_UNITS)];
+    for (part, (prefix, table)) in unit.splitn(2, '/').zip(tables) {
         let word =
             table.iter().find(|(symbol, _)| *symbol == part.trim()).map_or(part, |(_, word)| word);
-        let word = Vec::from_iter(words(word)).join("_");
-        (!word.is_empty() && !part.contains(['{', '}'])).then(|| format!("{prefix}{word}"))
-    };
-    unit.splitn(2, '/')
-        .zip([("", &UNITS[..]), ("per_", &PER_UNITS)])
-        .filter_map(translate)
-        .collect()
+        let word = words(word).collect::<Vec<_>>().join("_");
+        if !word.is_empty() && !part.contains(['{', '}']) {
+            parts.push(format!("{prefix}{word}"));
+        }
+    }
+    parts
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

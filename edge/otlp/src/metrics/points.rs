@@ -15,13 +15,12 @@ use tributary_model::{
 
 use super::problem::Problem;
 use super::reader::{Kind, decode};
-use super::sink::Temporality;
 use crate::text::text;
 
 /// The flag of a data point whose series has ended.
 const NO_RECORDED_VALUE: u32 = 1;
-/// An exemplar keeps its attributes if all its labels then have at most this many bytes, as in
-/// Prometheus.
+/// The maximum size of an exemplar's labels in bytes, as in Prometheus. A larger exemplar keeps
+/// only its span id and trace id.
 const EXEMPLAR_BYTES: usize = 128;
 /// The memory of a series or an exemplar without its labels, in bytes.
 const SERIES_BYTES: usize = 80;
@@ -37,6 +36,15 @@ pub enum Measure {
     Histogram(NativeHistogram),
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Temporality {
+    /// The values are states or totals. The start time of a point is ignored, because a total can
+    /// be older than it (decision 0063).
+    Cumulative,
+    /// The values are increments.
+    Delta,
+}
+
 pub(super) struct DataPoint {
     pub(super) attributes: Vec<KeyValue>,
     pub(super) time_ns: u64,
@@ -47,7 +55,7 @@ pub(super) struct DataPoint {
 
 pub(super) struct PointValue {
     pub(super) suffix: &'static str,
-    /// The label `le` or `quantile`.
+    /// The name and value of the label `le` or `quantile`, if the series has one.
     pub(super) label: Option<(&'static str, String)>,
     pub(super) number: Measure,
     pub(super) exemplars: Vec<(i64, SampleExemplar)>,
@@ -62,7 +70,7 @@ impl PointValue {
         PointValue { exemplars: exemplars.iter().map(exemplar_of).collect(), ..self }
     }
 
-    /// The memory that its series need, if the point's labels have `label_bytes`.
+    /// The memory in bytes that this value's series need, if the point's labels take `label_bytes`.
     fn bytes(&self, temporality: Temporality, label_bytes: usize) -> usize {
         let own_bytes = self.label.as_ref().map_or(0, |(_, text)| text.len());
         let series_bytes = SERIES_BYTES + label_bytes + own_bytes;
@@ -77,19 +85,21 @@ impl PointValue {
         };
         // The index has the labels of the exemplars' series once for each day.
         let days = self.exemplars.chunk_by(|a, b| day_of(a.0) == day_of(b.0)).count();
-        let exemplars = self.exemplars.iter().map(|(_, one)| SERIES_BYTES + one.labels.bytes());
+        let exemplars =
+            self.exemplars.iter().map(|(_, exemplar)| SERIES_BYTES + exemplar.labels.bytes());
         value_bytes + days * series_bytes + exemplars.sum::<usize>()
     }
 }
 
-/// An open window also has a number for each empty bucket between those of a page.
+/// The memory in bytes of the buckets of one part of a delta histogram. An open window also stores
+/// a number for each empty bucket between those of a page.
 fn part_bytes(part: &HistogramPart) -> usize {
     let HistogramPart::Page(buckets) = part else { return 0 };
     let width = buckets.last().zip(buckets.first()).map_or(0, |(last, first)| last.0 - first.0);
     buckets.len() * DELTA_BUCKET_BYTES + width as usize * size_of::<u64>()
 }
 
-/// The messages of all kinds have these fields.
+/// Builds a [`DataPoint`] from the fields that the protobuf messages of all kinds of points share.
 macro_rules! data_point {
     ($point:ident, $temporality:ident, $values:expr) => {
         DataPoint {
@@ -124,18 +134,16 @@ impl DataPoint {
                         (*bound, Measure::Integer(below))
                     });
                 // If a bound is repeated, its series gets one value, which is the higher.
-                let mut buckets = Vec::from_iter(buckets.chain([(f64::INFINITY, count.clone())]));
+                let mut buckets: Vec<_> = buckets.chain([(f64::INFINITY, count.clone())]).collect();
                 buckets.reverse();
                 buckets.dedup_by_key(|(bound, _)| *bound);
                 // Each exemplar belongs to the lowest bucket that contains it, and the buckets
                 // descend.
                 let mut exemplars = vec![Vec::new(); buckets.len()];
                 for exemplar in point.exemplars.iter().map(exemplar_of) {
-                    exemplars[buckets
-                        .partition_point(|(bound, _)| *bound >= exemplar.1.value)
-                        .max(1)
-                        - 1]
-                    .push(exemplar);
+                    let containing =
+                        buckets.partition_point(|(bound, _)| *bound >= exemplar.1.value);
+                    exemplars[containing.max(1) - 1].push(exemplar);
                 }
                 let buckets =
                     buckets.into_iter().zip(exemplars).map(|((bound, below), exemplars)| {
@@ -185,7 +193,8 @@ impl DataPoint {
         Ok(point)
     }
 
-    /// A point with the value 1, which still needs its time.
+    /// Returns the point of an info metric such as `target_info`: its value is 1, and the caller
+    /// sets its time.
     pub(super) fn info(attributes: Vec<KeyValue>) -> Self {
         DataPoint {
             attributes,
@@ -202,7 +211,7 @@ impl DataPoint {
         self.attributes.len() * ATTRIBUTE_BYTES + (self.values.len() + exemplars) * SERIES_BYTES
     }
 
-    /// The memory that its series need, if its name and its labels have `label_bytes`.
+    /// The memory in bytes that the point's series need, if its name and labels take `label_bytes`.
     pub(super) fn series_bytes(&self, label_bytes: usize) -> usize {
         self.values.iter().map(|value| value.bytes(self.temporality, label_bytes)).sum()
     }
@@ -218,7 +227,8 @@ impl From<&Measure> for SampleValue {
     }
 }
 
-/// In OTLP, bucket 0 begins at 1. In Prometheus, it ends there.
+/// Converts an exponential histogram to a native one. Bucket indexes grow by one: in OTLP, bucket 0
+/// begins at 1, and in Prometheus it ends there.
 fn native_of(point: &ExponentialHistogramDataPoint) -> Result<NativeHistogram, InvalidHistogram> {
     let side = |buckets: &Option<Buckets>| {
         let Some(Buckets { offset, bucket_counts }) = buckets else { return Vec::new() };
@@ -245,15 +255,14 @@ fn exemplar_of(exemplar: &Exemplar) -> (i64, SampleExemplar) {
         Some(exemplar::Value::AsInt(integer)) => integer as f64,
         None => 0.0,
     };
-    let attributes = exemplar
-        .filtered_attributes
-        .iter()
-        .map(|one| (one.key.as_str(), one.value.as_ref().map(text).unwrap_or_default()));
-    let mut labels = Vec::from_iter(
+    let attributes = exemplar.filtered_attributes.iter().map(|attribute| {
+        (attribute.key.as_str(), attribute.value.as_ref().map(text).unwrap_or_default())
+    });
+    let mut labels: Vec<_> =
         [("span_id", hex(&exemplar.span_id)), ("trace_id", hex(&exemplar.trace_id))]
             .into_iter()
-            .chain(attributes),
-    );
+            .chain(attributes)
+            .collect();
     if labels.iter().map(|(name, value)| name.len().max(1) + value.len()).sum::<usize>()
         > EXEMPLAR_BYTES
     {

@@ -13,7 +13,7 @@ pub enum InvalidMetrics {
     Wire(#[from] BrokenWire),
     #[error("there is no memory for the series of the request")]
     NoMemory {
-        /// What the request had become until then.
+        /// The memory that the request had been granted until then, in bytes.
         decoded_bytes: usize,
     },
 }

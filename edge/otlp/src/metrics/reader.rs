@@ -24,10 +24,10 @@ pub(super) struct Metric<'a> {
     pub(super) name: Cow<'a, str>,
     pub(super) description: Cow<'a, str>,
     pub(super) unit: Cow<'a, str>,
-    /// The size of the name and the unit as they were sent.
+    /// The size of the metric's name and unit as they were sent, in bytes.
     name_bytes: usize,
     pub(super) kind: Kind,
-    /// The number of its `AggregationTemporality`.
+    /// The metric's `AggregationTemporality`, as its protobuf number.
     temporality: u64,
     is_monotonic: bool,
     /// The message whose first field has the data points.
@@ -81,7 +81,7 @@ impl<'a> Metric<'a> {
         Ok(metric)
     }
 
-    /// Its type in Prometheus, and the suffix of its name there.
+    /// Returns the metric's Prometheus type, and the suffix of its Prometheus name.
     pub(super) fn type_and_suffix(&self) -> (&'static str, Option<&'static str>) {
         match self.kind {
             Kind::Sum if self.is_monotonic => ("counter", Some("total")),
@@ -96,7 +96,7 @@ impl<'a> Metric<'a> {
         self.temporality == DELTA && !matches!(self.kind, Kind::Gauge | Kind::Summary)
     }
 
-    /// Checks that its points can be stored under this translated name.
+    /// Checks that the metric's points can be stored under this translated name.
     pub(super) fn check(&self, name: &str) -> Result<(), Problem> {
         Limit::OTLP_POINT_BYTES.check(self.name_bytes)?;
         if name.is_empty() {

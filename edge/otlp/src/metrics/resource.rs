@@ -14,7 +14,7 @@ const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.in
 const FIELD_BYTES: usize = 2;
 
 pub(super) struct Resource {
-    /// The labels `job` and `instance`.
+    /// The labels `job` and `instance` that identify the resource.
     pub(super) identity: LabelMap,
     pub(super) promoted: LabelMap,
     /// The attributes of `target_info`, or why it cannot be stored. The other series do not need
@@ -51,8 +51,9 @@ impl Resource {
             .map_err(Problem::in_resource)?;
 
         let identity = identity_of(&attributes);
-        let promoted = labels_of(attributes.iter().filter(|one| promoted.contains(&one.key)));
-        attributes.retain(|one| !IDENTIFYING.contains(&one.key.as_str()));
+        let promoted =
+            labels_of(attributes.iter().filter(|attribute| promoted.contains(&attribute.key)));
+        attributes.retain(|attribute| !IDENTIFYING.contains(&attribute.key.as_str()));
         Ok(Resource { identity, promoted, info: info_problem.map_or(Ok(attributes), Err) })
     }
 }
@@ -73,8 +74,8 @@ fn decode_within(total_bytes: usize, encoded: &[u8]) -> Result<KeyValue, Problem
 }
 
 fn identity_of(attributes: &[KeyValue]) -> LabelMap {
-    let [namespace, name, instance] =
-        IDENTIFYING.map(|key| attributes.iter().find(|one| one.key == key).map(text_of));
+    let [namespace, name, instance] = IDENTIFYING
+        .map(|key| attributes.iter().find(|attribute| attribute.key == key).map(text_of));
     let job =
         name.map(|name| namespace.map_or(name.clone(), |namespace| format!("{namespace}/{name}")));
     [("job", job), ("instance", instance)]

@@ -4,11 +4,11 @@ use std::fmt::Display;
 
 use tributary_model::{METRIC_NAME, Metadata, SampleExemplar};
 
-use super::points::Measure;
+use super::points::{Measure, Temporality};
 
 /// Takes the series of a request.
 pub trait SeriesSink {
-    /// Whether a request that has become `held` bytes may take `more`.
+    /// Whether a request that already holds `held` bytes of memory may take `more` bytes.
     fn has_memory(&self, held: usize, more: usize) -> bool;
 
     /// Checks the time of a data point with this many series, before their labels are built.
@@ -36,21 +36,12 @@ pub struct PointSeries<'a> {
     /// The sorted labels that all series of the point have.
     pub(super) shared: &'a [(&'a str, &'a str)],
     pub(super) name: &'a str,
-    /// The label `le` or `quantile`.
+    /// The name and value of the label `le` or `quantile`, if the series has one.
     pub(super) own: Option<(&'a str, &'a str)>,
-    /// `None` marks the end of the series.
+    /// The value of the sample. `None` marks the end of the series.
     pub value: Option<&'a Measure>,
-    /// Each with its time in milliseconds.
+    /// The exemplars of the series, each with its time in milliseconds.
     pub exemplars: &'a [(i64, SampleExemplar)],
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Temporality {
-    /// The values are states or totals. The start time of a point is ignored, because a total can
-    /// be older than it (decision 0063).
-    Cumulative,
-    /// The values are increments.
-    Delta,
 }
 
 impl<'a> PointSeries<'a> {

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use tributary_model::{Limit, Metadata};
 
 use super::names::{LabelMap, labels_of, metric_name, unit_name};
-use super::points::DataPoint;
+use super::points::{DataPoint, Temporality};
 use super::problem::{InvalidMetrics, Problem};
 use super::reader::Metric;
 use super::resource::Resource;
-use super::sink::{PointSeries, SeriesSink, Temporality};
+use super::sink::{PointSeries, SeriesSink};
 use super::translator::Translator;
 use crate::wire::each_message;
 
@@ -24,14 +24,14 @@ const TARGET_INFO: &str = "target_info";
 const TARGET_INFO_EVERY_NS: u64 = 150_000_000_000;
 /// What each resource, metric and data point is charged for the work of reading it, in bytes.
 const ITEM_BYTES: usize = 256;
-/// The sink is asked for memory in steps of at least this many bytes.
+/// The minimum step in which the sink is asked for memory, in bytes.
 const MEMORY_STEP_BYTES: usize = 256 << 10;
 
 /// The outcome of a translation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Translated {
     pub rejected_points: u64,
-    /// What the request was charged.
+    /// The bytes that the request was charged for the memory and the work that it caused.
     pub decoded_bytes: usize,
 }
 
@@ -40,7 +40,7 @@ struct Translation<'a, S> {
     sink: &'a mut S,
     limit: Limit,
     outcome: Translated,
-    /// The sink has memory until the request is charged this much.
+    /// The memory that the sink has granted so far, in bytes. Beyond it, the sink is asked again.
     granted_bytes: usize,
     /// The times of the current resource's stored points.
     times_ns: BTreeSet<u64>,
@@ -139,7 +139,7 @@ impl<S: SeriesSink> Translation<'_, S> {
         Ok(())
     }
 
-    /// Returns the number of points that are stored.
+    /// Passes the data points of a metric to the sink, and returns how many were stored.
     fn add_points(&mut self, metric: &Metric<'_>, name: &str, resource: &Resource) -> Result<u64> {
         let temporality =
             if metric.is_delta() { Temporality::Delta } else { Temporality::Cumulative };
@@ -172,7 +172,7 @@ impl<S: SeriesSink> Translation<'_, S> {
         Ok(stored)
     }
 
-    /// Returns whether the point is stored.
+    /// Passes the series of one data point to the sink, and returns whether they were stored.
     fn add_point(
         &mut self,
         name: &str,
@@ -193,8 +193,8 @@ impl<S: SeriesSink> Translation<'_, S> {
         labels.extend(labels_of(&point.attributes));
         labels.extend(identity.clone());
         let translator = self.translator;
-        let mut shared =
-            Vec::from_iter(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let mut shared: Vec<_> =
+            labels.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         let added = translator.external.add_to(&mut shared);
         let label_bytes: usize =
             shared.iter().map(|(name, value)| 2 + name.len() + value.len()).sum();
@@ -212,7 +212,8 @@ impl<S: SeriesSink> Translation<'_, S> {
         self.charge(bytes)?;
 
         shared.retain(|(name, value)| translator.keeps_label(name, value));
-        let names = Vec::from_iter(point.values.iter().map(|value| [name, value.suffix].concat()));
+        let names: Vec<_> =
+            point.values.iter().map(|value| [name, value.suffix].concat()).collect();
         let series = point.values.iter().zip(&names).map(|(value, name)| PointSeries {
             shared: &shared,
             name,
@@ -220,7 +221,7 @@ impl<S: SeriesSink> Translation<'_, S> {
             value: (!point.has_ended).then_some(&value.number),
             exemplars: &value.exemplars,
         });
-        Ok(self.sink.add(point.time_ns, point.temporality, &Vec::from_iter(series), bytes))
+        Ok(self.sink.add(point.time_ns, point.temporality, &series.collect::<Vec<_>>(), bytes))
     }
 
     /// Adds `target_info`, with samples at the times of the resource's first and last points, and

@@ -5,7 +5,8 @@ use super::padded::{PaddedBytes, WINDOW_BYTES};
 #[derive(Debug)]
 pub(super) struct AttributeKeys {
     keys: Vec<Key>,
-    /// For each length, one more than the index of the first key, or zero.
+    /// For each key length, the index of the first key of that length plus one, or zero if there is
+    /// none.
     by_length: [u8; LENGTHS],
     /// A Bloom filter over the length and the last bytes of each key. It rules out nearly all other
     /// attributes.
@@ -23,7 +24,7 @@ struct Key {
 }
 
 const WORDS: usize = 4;
-/// Keys below this length are found by the fast lookup. Their length takes one byte.
+/// The fast lookup finds keys that are shorter than this many bytes. Their length takes one byte.
 const LENGTHS: usize = 128;
 /// The maximum number of attributes that are read, including the service name.
 pub const MAX_ATTRIBUTE_KEYS: usize = 192;
@@ -32,7 +33,7 @@ const FILTER_BITS: u32 = 12;
 const END_BYTES: usize = 4;
 
 impl AttributeKeys {
-    /// If a key occurs twice, only its first position is found.
+    /// Builds the lookup for these keys. If a key occurs twice, only its first position is found.
     pub(super) fn new<'a>(keys: impl IntoIterator<Item = &'a str>) -> Self {
         let mut keys: Vec<Key> = keys.into_iter().map(|key| Key::new(key.as_bytes())).collect();
         assert!(keys.len() <= MAX_ATTRIBUTE_KEYS, "the configuration was checked for this");
@@ -43,8 +44,10 @@ impl AttributeKeys {
             }
         }
         let mut filter = Box::new([false; 1 << FILTER_BITS]);
-        for key in keys.iter().filter_map(|key| Some((key.bytes.last_chunk()?, key.bytes.len()))) {
-            filter[filter_index(*key.0, key.1)] = true;
+        for key in &keys {
+            if let Some(end) = key.bytes.last_chunk() {
+                filter[filter_index(*end, key.bytes.len())] = true;
+            }
         }
         AttributeKeys { keys, by_length, filter }
     }

@@ -30,15 +30,15 @@ pub(super) struct KeyList {
 #[derive(Debug)]
 pub(super) struct Attribute {
     pub(super) name: String,
-    /// The index of its own key, and those of its fallbacks.
+    /// The indexes in the [`KeyList`] of the attribute's own key, and then of its fallbacks.
     pub(super) keys: Vec<usize>,
 }
 
 impl KeyList {
     pub(super) fn attribute(&mut self, name: &str) -> Attribute {
-        let workloads = WORKLOADS.into_iter().filter(|_| name == crate::pod::WORKLOAD);
+        let workloads: &[&str] = if name == crate::pod::WORKLOAD { &WORKLOADS } else { &[] };
         let mut keys = vec![self.index(name)];
-        keys.extend(workloads.chain(other_names(name)).map(|key| self.index(key)));
+        keys.extend(workloads.iter().copied().chain(other_names(name)).map(|key| self.index(key)));
         Attribute { name: name.into(), keys }
     }
 
@@ -56,13 +56,13 @@ impl Attribute {
         self.keys.iter().find_map(|key| Some((*key, values.get(*key)?.as_ref()?)))
     }
 
-    /// Its text in a resource, and whether that was shortened.
+    /// Returns the attribute's text in a resource, and whether that was shortened.
     pub(super) fn in_resource<'r>(&self, resource: &'r Resource) -> Option<(&'r str, bool)> {
         self.keys.iter().find_map(|key| resource.get(*key))
     }
 }
 
-/// A number, or a text that has one.
+/// Reads an attribute value as a number. Strings are parsed.
 pub(super) fn number(value: &AnyValue) -> Option<f64> {
     match value.value.as_ref()? {
         Value::IntValue(number) => Some(*number as f64),

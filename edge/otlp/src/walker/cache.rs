@@ -12,7 +12,8 @@ use crate::group_table::{Generation, PastGeneration};
 /// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared after
 /// the request.
 const MAX_CACHE_BYTES: usize = 16 << 20;
-/// On a node with little memory, it has at most this fraction of the memory for groups.
+/// A walker's cache may also take at most 1/4 of the memory for groups. This matters on a node with
+/// little memory.
 const CACHE_FRACTION: usize = 4;
 
 /// The cache that a walker keeps between requests.

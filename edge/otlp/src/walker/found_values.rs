@@ -11,7 +11,7 @@ use super::padded::PaddedBytes;
 pub(super) struct KeySet([u64; MAX_ATTRIBUTE_KEYS / 64]);
 
 impl KeySet {
-    /// Returns whether the key is new.
+    /// Adds a key to the set, and returns true if it was not there yet.
     #[inline(always)]
     pub(super) fn insert(&mut self, key: usize) -> bool {
         let is_new = !self.has(key);
@@ -28,7 +28,7 @@ impl KeySet {
 #[derive(Debug, Default)]
 pub(super) struct FoundValues<'a> {
     keys: KeySet,
-    /// Each value with the index of its key, in the order of the span.
+    /// The encoded values in the order of the span, each with the index of its key.
     values: Vec<(usize, PaddedBytes<'a>)>,
 }
 
@@ -39,7 +39,7 @@ impl<'a> FoundValues<'a> {
         self.values.clear();
     }
 
-    /// If a key occurs several times, its first value counts.
+    /// Stores the value of a key. If a key occurs several times, its first value counts.
     #[inline(always)]
     pub(super) fn add(&mut self, key: usize, value: PaddedBytes<'a>) {
         if self.keys.insert(key) {
@@ -56,7 +56,8 @@ impl<'a> FoundValues<'a> {
         self.keys.0.iter().zip(keys.0).fold(0, |both, (found, wanted)| both | (found & wanted)) != 0
     }
 
-    /// Removes the values of all keys from this one on. No value can be added afterwards.
+    /// Removes the values of all keys whose index is `keys` or higher. No value can be added
+    /// afterwards.
     #[inline(always)]
     pub(super) fn keep_keys_below(&mut self, keys: usize) {
         self.values.retain(|(key, _)| *key < keys);

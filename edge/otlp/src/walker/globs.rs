@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::pod::POD_ATTRIBUTES;
 use crate::wire::{BrokenWire, each_message};
 
-/// Longer keys are no dimensions, as in a configuration.
+/// The maximum length in bytes of a key that becomes a dimension, as in a configuration.
 const MAX_KEY_BYTES: usize = 255;
 
 #[derive(Debug)]
@@ -24,12 +24,16 @@ pub(super) struct Globs {
 }
 
 impl Globs {
-    /// Returns `None` if there are no globs.
+    /// Compiles the dimension globs of a configuration. Returns `None` if there are none.
     pub(super) fn new(config: &Config) -> Option<Self> {
         let globs = &config.rules.dimension_globs;
-        let pattern = |glob: &String| format!("^(?s:{})$", SpanProcessing::glob_pattern(glob));
-        let patterns = RegexSet::new(globs.iter().map(pattern)).ok()?;
-        (!globs.is_empty()).then(|| Globs { patterns, found: BTreeSet::new() })
+        if globs.is_empty() {
+            return None;
+        }
+        let patterns =
+            globs.iter().map(|glob| format!("^(?s:{})$", SpanProcessing::glob_pattern(glob)));
+        let patterns = RegexSet::new(patterns).ok()?;
+        Some(Globs { patterns, found: BTreeSet::new() })
     }
 
     pub(super) fn keys(&self) -> &BTreeSet<String> {
@@ -39,7 +43,7 @@ impl Globs {
     /// Adds the keys that a request needs, and returns whether any was new. If they are too many, the
     /// keys of earlier requests are forgotten, and of the request's own those that sort first are kept.
     pub(super) fn add_keys_of<'a>(&mut self, request: &'a [u8], config: &Config) -> bool {
-        let most = MAX_DIMENSIONS.saturating_sub(config.dimensions.len());
+        let max_keys = MAX_DIMENSIONS.saturating_sub(config.dimensions.len());
         let mut needed = BTreeSet::new();
         let mut visit = |key: &'a [u8]| {
             if (1..=MAX_KEY_BYTES).contains(&key.len())
@@ -47,19 +51,21 @@ impl Globs {
                 && let Ok(key) = str::from_utf8(key)
                 && !config.dimensions.iter().any(|name| name == key)
                 && needed.insert(key)
-                && needed.len() > most
+                && needed.len() > max_keys
             {
                 needed.pop_last();
             }
         };
-        POD_ATTRIBUTES.into_iter().map(str::as_bytes).for_each(&mut visit);
+        for name in POD_ATTRIBUTES {
+            visit(name.as_bytes());
+        }
         // The walk reports what is broken. It skips a broken span, and so does this.
         let _ = each_key(request, visit);
         if needed.iter().all(|key| self.found.contains(*key)) {
             return false;
         }
         self.found.extend(needed.iter().copied().map(String::from));
-        if self.found.len() > most {
+        if self.found.len() > max_keys {
             self.found.retain(|key| needed.contains(&**key));
         }
         true

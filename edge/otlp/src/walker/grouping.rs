@@ -20,7 +20,7 @@ use super::padded::PaddedBytes;
 use super::peer::{PeerKeys, has_peer, origin_len};
 use super::processing::{self, CompiledFilter, CompiledProcessing};
 use super::resources::{Resource, SERVICE_NAME};
-use super::slow_path::MAX_ATTRIBUTE_BYTES;
+use super::slow_path::{MAX_ATTRIBUTE_BYTES, SpanFields};
 use super::span;
 use super::text_limit::TextLimit;
 use crate::config::{Config, NAMESPACE_ATTRIBUTE};
@@ -29,39 +29,41 @@ use crate::pod::{FindPod, POD_IP, POD_NAME, POD_UID, Pod};
 use crate::service_names::{OriginalName, ROUTE, ServiceNames};
 use crate::text::text;
 
-/// The first of these resource attributes names the instance.
+/// The resource attributes that can name an instance. The first one that is present counts.
 const INSTANCE_ATTRIBUTES: [&str; 3] = [POD_NAME, "service.instance.id", HOST];
 const HOST: &str = "host.name";
 
+/// The compiled configuration that decides which attributes are read, and in which groups a span
+/// counts.
 #[derive(Debug)]
 pub(super) struct Grouping {
     /// The keys that are read: those on which groups depend, then those that are only numbers, then
     /// those that only name peers or mark model calls, then those that only resources have.
     pub(super) names: Vec<String>,
-    /// The number of keys on which groups depend.
+    /// The number of keys, at the start of `names`, on which groups depend.
     grouping_keys: usize,
-    /// The number of keys that are read of a span without a peer.
+    /// The number of keys, at the start of `names`, that are read from a span without a peer.
     keys_without_peer: usize,
-    /// `None` if calls are not counted.
+    /// The keys that name the peer of a call. `None` if calls to dependencies are not counted.
     peer: Option<PeerKeys>,
     pub(super) span_keys: AttributeKeys,
     pub(super) resource_keys: AttributeKeys,
     /// The attributes on which groups depend. The dimensions are the first ones.
     attributes: Vec<Attribute>,
     dimensions: usize,
-    /// The key of `error.type`, if groups depend on it.
+    /// The index of the key `error.type`, or `None` if no group depends on that attribute.
     error_type: Option<usize>,
     rules: CompiledProcessing,
     service_names: Arc<BTreeMap<String, ServiceNames>>,
     service: usize,
     /// The keys of [`INSTANCE_ATTRIBUTES`], or none if instances are not counted.
     instance: Vec<usize>,
-    /// The keys of a pod's id, IP address and name.
+    /// The indexes of the keys of a pod's UID, IP address and name.
     pod: [usize; 3],
     sums: Vec<Sum>,
-    /// A span with one of these keys may be a model call.
+    /// The keys that mark a span as a possible call to a language model.
     pub(super) model_markers: KeySet,
-    /// `None` if model calls are not counted.
+    /// The reader for calls to language models. `None` if these are not counted.
     pub(super) models: Option<ModelReader>,
     /// The attribute that has the sampling rate.
     pub(super) rate: Option<Attribute>,
@@ -88,38 +90,35 @@ pub(super) struct SpanGroups {
     pub(super) shortened: bool,
     /// The weight of the span, unless it states its own.
     pub(super) weight: Weight,
-    /// The groups of other families, apart from that of its instance.
+    /// The groups of other metric families in which the span counts too, except its instance's
+    /// group.
     pub(super) derived: Vec<(Group, Contribution)>,
-    /// `None` if its resource names no instance.
+    /// The key of the span's group in the instance metrics. `None` if its resource names no
+    /// instance.
     pub(super) instance: Option<InstanceKey>,
     pub(super) has_template: bool,
-    /// `None` unless the names of its service are sampled.
+    /// The span's name before templates were applied. `None` unless the names of its service are
+    /// sampled.
     pub(super) original: Option<Arc<OriginalName>>,
 }
 
-/// The fields of a span on which its groups depend, beside its attributes.
-#[derive(Clone, Copy)]
-pub(super) struct SpanFields<'a> {
-    pub(super) name: &'a [u8],
-    pub(super) kind: i32,
-    pub(super) status: i32,
-    pub(super) has_parent: bool,
-}
-
 impl Grouping {
-    /// `globbed` are further dimensions. No other attribute stands in for one of them, or a span's
-    /// labels would depend on the keys of other spans.
+    /// Compiles a configuration. `globbed` are further dimensions, which globs have matched. No
+    /// other attribute stands in for one of them, or a span's labels would depend on the keys of
+    /// other spans.
     pub(super) fn new(config: &Config, globbed: &BTreeSet<String>) -> Self {
         let mut keys = KeyList::default();
-        let exact = |name: &String| Attribute { name: name.clone(), keys: vec![keys.index(name)] };
-        let mut attributes = Vec::from_iter(globbed.iter().map(exact));
-        let of_sums = config.sums.iter().flat_map(AttributeSum::grouping_attributes);
+        let mut attributes: Vec<_> = globbed
+            .iter()
+            .map(|name| Attribute { name: name.clone(), keys: vec![keys.index(name)] })
+            .collect();
+        let sum_attributes = config.sums.iter().flat_map(AttributeSum::grouping_attributes);
         for name in config
             .dimensions
             .iter()
             .map(String::as_str)
             .chain(processing::attributes(&config.rules))
-            .chain(of_sums)
+            .chain(sum_attributes)
             .chain((!config.names.is_empty()).then_some(ROUTE))
         {
             if attributes.iter().all(|known| known.name != name) {
@@ -184,10 +183,12 @@ impl Grouping {
     }
 
     pub(super) fn pod_of(&self, resource: &Resource, find: FindPod<'_>) -> Option<Arc<Pod>> {
-        Pod::from_resource(self.pod.map(|key| resource.get(key).map(|(text, _)| text)), find)
+        let [uid, ip, name] = self.pod.map(|key| resource.get(key).map(|(text, _)| text));
+        Pod::from_resource(uid, ip, name, find)
     }
 
-    /// Encodes all that [`Self::groups`] takes from a resource, after the number of its tenant.
+    /// Encodes the class of a resource: the number of its tenant, and everything that
+    /// [`Self::groups`] takes from the resource.
     pub(super) fn class_of(&self, tenant_at: u32, resource: &Resource) -> Vec<u8> {
         let mut w = Writer::new();
         w.varint(tenant_at);
@@ -212,7 +213,8 @@ impl Grouping {
         if weight.0 <= self.max_weight.0 { Ok(weight) } else { Err(InvalidWeight) }
     }
 
-    /// Whether the value of a key is added or is a rate.
+    /// Whether the attribute with this key index is read as a number: the value of a sum, or the
+    /// sampling rate.
     pub(super) fn is_number(&self, key: usize) -> bool {
         self.sums
             .iter()
@@ -221,7 +223,8 @@ impl Grouping {
             .any(|attribute| attribute.keys.contains(&key))
     }
 
-    /// The key for whose missing value an exception stands in, in a span with this status.
+    /// Returns the key of `error.type` if a span with this status takes a missing value from its
+    /// last exception. That needs a failed span, and groups that depend on the key.
     #[inline(always)]
     pub(super) fn key_for_exception(&self, status: i32) -> Option<usize> {
         if status == StatusCode::Error as i32 { self.error_type } else { None }
@@ -234,8 +237,8 @@ impl Grouping {
         if has_peer { self.span_keys.len() } else { self.keys_without_peer }
     }
 
-    /// The part of an encoded value on which the groups depend. `None` if it can only be told by
-    /// decoding the value.
+    /// Returns the part of an encoded value that goes into the span's signature, because the groups
+    /// depend on it. `None` if it can only be told by decoding the value.
     #[inline(always)]
     pub(super) fn signed<'a>(&self, key: usize, value: PaddedBytes<'a>) -> Option<PaddedBytes<'a>> {
         if key < self.grouping_keys {
@@ -250,8 +253,8 @@ impl Grouping {
         }
     }
 
-    /// `values` are the span's values of `span_keys`. Returns `None` if span processing drops the
-    /// span.
+    /// Builds all groups in which a span counts. `values` are the span's values of `span_keys`.
+    /// Returns `None` if span processing drops the span.
     pub(super) fn groups(
         &self,
         resource: &Resource,
@@ -261,14 +264,14 @@ impl Grouping {
         let (service, any_shortened) = resource.get(self.service).unwrap_or_default();
         let mut limit = TextLimit { any_shortened };
         let name = String::from_utf8_lossy(&name[..name.len().min(MAX_ATTRIBUTE_BYTES)]);
-        let mut all = Labels::default();
+        let mut dimensions = Labels::default();
         for (at, attribute) in self.attributes.iter().enumerate() {
             let mut value_limit = TextLimit::default();
             if let Some((_, value)) = attribute.find(values) {
-                all.set(&attribute.name, value_limit.shorten(text(value)));
+                dimensions.set(&attribute.name, value_limit.shorten(text(value)));
             } else if let Some((text, is_shortened)) = attribute.in_resource(resource) {
                 value_limit.any_shortened = is_shortened;
-                all.set(&attribute.name, text);
+                dimensions.set(&attribute.name, text);
             }
             limit.any_shortened |= value_limit.any_shortened && at < self.dimensions;
         }
@@ -279,15 +282,15 @@ impl Grouping {
             // Kinds that this version of the protocol does not know count as unspecified.
             kind: SpanKind::from_number(kind).unwrap_or_default(),
             status: StatusCode::from_number(status).unwrap_or_default(),
-            dimensions: all,
+            dimensions,
             external: self.external.clone(),
         };
         self.rules.rename(&mut group);
         if self.rules.leaves_out(&group) {
             return None;
         }
-        let mut derived =
-            Vec::from_iter(self.sums.iter().filter_map(|sum| sum.group(&group, values)));
+        let mut derived: Vec<_> =
+            self.sums.iter().filter_map(|sum| sum.group(&group, values)).collect();
         group.span_name = limit.shorten(group.span_name);
         let (has_template, original) = self.apply_template(&mut group);
         group.dimensions.retain(|name| {
@@ -314,10 +317,11 @@ impl Grouping {
         })
     }
 
-    /// Returns whether the group's name has a template, and the original name if it is sampled.
+    /// Applies the service's templates to the group's span name. Returns whether the name has a
+    /// template, and the original name if it is sampled.
     fn apply_template(&self, group: &mut Group) -> (bool, Option<Arc<OriginalName>>) {
         let Some(names) = self.service_names.get(&group.service) else { return (false, None) };
-        let route = group.dimensions.get(ROUTE).filter(|_| group.kind == SpanKind::Server);
+        let route = if group.kind == SpanKind::Server { group.dimensions.get(ROUTE) } else { None };
         let original = names.is_sampled.then(|| group.span_name.clone());
         let has_template = names.rename(&mut group.span_name, route);
         group.span_name = TextLimit::default().shorten(std::mem::take(&mut group.span_name));
@@ -329,7 +333,8 @@ impl Grouping {
         (has_template, original.map(Arc::new))
     }
 
-    /// The group of a span that is one end of a call.
+    /// Builds the dependency group or the inbound group of a span that is one end of a call. `None`
+    /// for other spans, and if dependencies are not counted.
     fn call_group(
         &self,
         span_group: &Group,
@@ -348,10 +353,12 @@ impl Grouping {
             }
             return Some((group, Contribution::InboundCall));
         }
-        let unnamed =
-            || (PeerKind::Host, format!("{}/{}", span_group.service, span_group.span_name));
-        let (kind, peer) =
-            has_peer(span_group.kind).then(|| keys.peer(values).unwrap_or_else(unnamed))?;
+        if !has_peer(span_group.kind) {
+            return None;
+        }
+        let (kind, peer) = keys.peer(values).unwrap_or_else(|| {
+            (PeerKind::Host, format!("{}/{}", span_group.service, span_group.span_name))
+        });
         // A consumer's peer is its caller. Without a queue's name, nothing would join it to the
         // producer.
         if span_group.kind == SpanKind::Consumer && kind != PeerKind::Queue {
@@ -369,8 +376,8 @@ impl Grouping {
         texts.map(|(text, _)| text).find(|text| !text.is_empty())
     }
 
-    /// An instance also has the dimensions of its resource, such as the version. They do not
-    /// multiply its groups.
+    /// Builds the group of a resource's instance. It also has the dimensions of its resource, such
+    /// as the version, which do not multiply its groups.
     pub(super) fn instance_group(&self, resource: &Resource, key: InstanceKey) -> Group {
         let text = |key: usize| resource.get(key).map_or("", |(text, _)| text);
         let name = self.instance_name(resource).unwrap_or_default();
@@ -395,7 +402,8 @@ impl Grouping {
 }
 
 impl Sum {
-    /// `span_group` has all attributes on which groups depend as its dimensions.
+    /// Builds the group in which a span adds to this sum. `None` if the span lacks the attribute or
+    /// is filtered out. `span_group` has all attributes on which groups depend as its dimensions.
     fn group(
         &self,
         span_group: &Group,
@@ -404,24 +412,20 @@ impl Sum {
         let (key, _) = self.value.find(values)?;
         let is_counted = self.keep.iter().all(|filter| filter.matches(span_group))
             && !self.drop.iter().any(|filter| filter.matches(span_group));
+        if !is_counted {
+            return None;
+        }
         let labels = span_group
             .dimensions
             .iter()
             .filter(|(name, _)| self.labels.iter().any(|label| label == name));
-        is_counted.then(|| {
-            let family = self.family.clone();
-            let service = span_group.service.clone();
-            let external = span_group.external.clone();
-            (
-                Group {
-                    family,
-                    service,
-                    dimensions: Labels::from_pairs(labels),
-                    external,
-                    ..Group::default()
-                },
-                Contribution::Attribute(key),
-            )
-        })
+        let group = Group {
+            family: self.family.clone(),
+            service: span_group.service.clone(),
+            dimensions: Labels::from_pairs(labels),
+            external: span_group.external.clone(),
+            ..Group::default()
+        };
+        Some((group, Contribution::Attribute(key)))
     }
 }

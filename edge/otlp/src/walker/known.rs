@@ -16,26 +16,29 @@ use crate::service_names::OriginalName;
 
 #[derive(Debug)]
 pub(super) struct KnownGroup {
-    /// The length of its signature in blocks.
+    /// The length of the group's signature in blocks.
     blocks: u32,
     /// The size of the encoded group in bytes.
     pub(super) encoded_len: u32,
     pub(super) interned: Interned,
     /// Whether a text of the group was shortened.
     pub(super) shortened: bool,
-    /// Whether span processing drops its spans. It is then never interned.
+    /// True if span processing drops the group's spans. The group is then never interned.
     pub(super) is_left_out: bool,
-    /// The last request that had this group, and the group's latest cell in it.
+    /// The number of the last request that had this group.
     pub(super) request: u32,
+    /// The index of the group's latest cell in the request `request`.
     pub(super) cell: u32,
-    /// The weight of its spans, unless they state their own.
+    /// The sampling weight of the group's spans, unless they state their own.
     pub(super) weight: Weight,
-    /// Whether its spans have numeric attributes that are read. They are not part of the signature.
+    /// True if the group's spans have numeric attributes that are read. Their values are not part
+    /// of the signature.
     pub(super) has_numbers: bool,
-    /// `None` if its spans count in no group of an instance.
+    /// The key of the instance group in which the group's spans count too. `None` if there is none.
     pub(super) instance: Option<InstanceKey>,
-    /// The start and the length of the group's range in [`KnownGroups::derived`].
+    /// The start of the group's range in [`KnownGroups::derived`].
     derived_at: u32,
+    /// The length of the group's range in [`KnownGroups::derived`].
     derived_len: u8,
 }
 
@@ -92,7 +95,7 @@ pub(super) struct KnownGroups {
     /// The signatures of all groups, concatenated.
     blocks: Vec<Block>,
     pub(super) derived: Vec<Derived>,
-    /// The names of the groups of sampled services, in the order of the groups, and their size.
+    /// The original span names of the groups of sampled services, sorted by group.
     originals: Vec<(u32, Arc<OriginalName>)>,
     original_bytes: usize,
 }
@@ -103,7 +106,7 @@ pub(super) struct KnownGroups {
 pub(super) struct SignatureEntry {
     hash: u64,
     pub(super) known: u32,
-    /// The position of its signature in `blocks`.
+    /// The position of the group's signature in [`KnownGroups::blocks`].
     at: u32,
 }
 
@@ -146,8 +149,8 @@ impl KnownGroups {
 
     #[inline(always)]
     pub(super) fn find(&self, hash: u64, signature: &[Block]) -> Option<u32> {
-        let is_it = |entry: &SignatureEntry| entry.hash == hash && self.is(*entry, signature);
-        self.by_signature.find(hash, is_it).map(|entry| entry.known)
+        let is_match = |entry: &SignatureEntry| entry.hash == hash && self.is(*entry, signature);
+        self.by_signature.find(hash, is_match).map(|entry| entry.known)
     }
 
     /// Finds an entry with this hash. The signature has to be compared too, since another group may

@@ -71,7 +71,7 @@ pub struct Walker {
     last_size: DeltasSize,
 }
 
-/// A request of spans, as it has arrived.
+/// An encoded OTLP trace request, with its tenant and its time of arrival.
 #[derive(Clone, Copy)]
 pub struct ReceivedSpans<'a> {
     pub bytes: &'a [u8],
@@ -82,8 +82,8 @@ pub struct ReceivedSpans<'a> {
 }
 
 impl Walker {
-    /// `seed` must be secret and random: it prevents clients from choosing attributes whose hashes
-    /// collide.
+    /// Creates a walker with an empty cache. `seed` must be secret and random: it prevents clients
+    /// from choosing attributes whose hashes collide.
     pub fn new(config: Arc<Config>, groups: Arc<GroupTable>, seed: u64) -> Self {
         let globs = Globs::new(&config);
         let grouping = Grouping::new(&config, globs.as_ref().map_or(&BTreeSet::new(), Globs::keys));

@@ -19,6 +19,7 @@ pub enum WalkError {
     TooMany { what: &'static str, limit: usize },
 }
 
+/// Why a span, a resource or a whole request cannot be counted.
 #[derive(Debug, Error)]
 pub(super) enum Broken {
     #[error(transparent)]
@@ -35,6 +36,7 @@ pub(super) enum Broken {
     TooManyResources,
 }
 
+/// The deltas of a request, and the number of its spans that were accepted or dropped.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Walked {
     pub partial: RequestDeltas,

@@ -3,7 +3,8 @@
 /// The number of bytes that must be readable after the span.
 pub(super) const WINDOW_BYTES: usize = 160;
 
-/// A field's value in a slice that continues after it.
+/// A protobuf field's value: the first `len` bytes of `from`. The slice continues after the value,
+/// so that the fast path can read it in pieces of a fixed size.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PaddedBytes<'a> {
     pub(super) from: &'a [u8],
@@ -11,7 +12,7 @@ pub(super) struct PaddedBytes<'a> {
 }
 
 impl<'a> PaddedBytes<'a> {
-    /// The value alone.
+    /// Returns the value without the bytes that follow it.
     pub(super) fn bytes(self) -> &'a [u8] {
         &self.from[..self.len]
     }

@@ -31,32 +31,37 @@ pub(super) fn has_peer(kind: SpanKind) -> bool {
 }
 
 impl PeerKeys {
-    /// `is_usable` says whether the signature of a span has the value of a key.
+    /// Adds the attributes that name peers to `keys`. `is_usable` says whether the signature of a
+    /// span has the value of a key.
     pub(super) fn new(keys: &mut KeyList, is_usable: impl Fn(usize) -> bool) -> Self {
-        let mut index = |name: &str| Some(keys.index(name)).filter(|key| is_usable(*key));
+        let mut index = |name: &str| {
+            let key = keys.index(name);
+            is_usable(key).then_some(key)
+        };
         let url = ["url.full", "http.url"].map(|name| index(name).unwrap_or(usize::MAX));
-        let mut all = |names: &[&str]| names.iter().filter_map(|name| index(name)).collect();
+        let mut indexes = |names: &[&str]| names.iter().filter_map(|name| index(name)).collect();
         PeerKeys {
-            service: all(&["service.peer.name", "peer.service"]),
-            model: all(&["gen_ai.request.model"]),
-            database_system: all(&["db.system.name", "db.system"]),
-            database: all(&["db.namespace", "db.name"]),
-            queue_system: all(&["messaging.system"]),
-            queue: all(&[
+            service: indexes(&["service.peer.name", "peer.service"]),
+            model: indexes(&["gen_ai.request.model"]),
+            database_system: indexes(&["db.system.name", "db.system"]),
+            database: indexes(&["db.namespace", "db.name"]),
+            queue_system: indexes(&["messaging.system"]),
+            queue: indexes(&[
                 "messaging.destination.template",
                 "messaging.destination.name",
                 "messaging.destination",
                 "messaging.rabbitmq.destination.routing_key",
                 "messaging.rabbitmq.routing_key",
             ]),
-            host: all(&["server.address", "net.peer.name"]),
-            port: all(&["server.port", "net.peer.port"]),
-            rpc_service: all(&["rpc.service"]),
+            host: indexes(&["server.address", "net.peer.name"]),
+            port: indexes(&["server.port", "net.peer.port"]),
+            rpc_service: indexes(&["rpc.service"]),
             url,
         }
     }
 
-    /// `None` if the attributes say nothing about the peer.
+    /// Returns the kind and the name of a span's peer, or `None` if its attributes say nothing
+    /// about it.
     pub(super) fn peer(&self, values: &[Option<AnyValue>]) -> Option<(PeerKind, String)> {
         let first = |keys: &[usize]| {
             let mut texts = keys.iter().filter_map(|key| Some(text(values.get(*key)?.as_ref()?)));
@@ -117,7 +122,8 @@ fn address_of(url: &str) -> Option<String> {
     )
 }
 
-/// Some instrumentation states the default ports, and some does not.
+/// Joins a host and a port. Ports 80 and 443 are omitted, since only some instrumentation states
+/// them.
 fn with_port(host: &str, port: &str) -> String {
     if matches!(port, "80" | "443") { host.into() } else { format!("{host}:{port}") }
 }

@@ -28,14 +28,15 @@ pub(super) struct PendingSpan {
     pub(super) ends_with_ids: bool,
 }
 
-/// The fields of a span that are counted, besides its numeric attributes.
+/// The times, the parent and the sampling weight of a span: all that counting it needs, besides its
+/// groups and numeric attributes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Measured {
     pub(super) start_ns: u64,
     pub(super) end_ns: u64,
     /// The id of the span's parent, or zeros.
     pub(super) parent: [u8; 8],
-    /// The weight that its trace state gives it.
+    /// The weight from the sampling threshold in the span's trace state. `None` if there is none.
     pub(super) weight: Option<Result<Weight, InvalidWeight>>,
 }
 

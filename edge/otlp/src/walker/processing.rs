@@ -44,7 +44,8 @@ enum Subject {
 }
 
 impl CompiledProcessing {
-    /// The expressions must have been checked with [`SpanProcessing::compile`].
+    /// Compiles the rules, whose expressions must have been checked with
+    /// [`SpanProcessing::compile`].
     pub(crate) fn new(rules: &SpanProcessing) -> Self {
         let replacement = |rule: &Replacement| {
             let pattern = SpanProcessing::compile_unanchored(&rule.pattern);
@@ -130,7 +131,8 @@ impl CompiledFilter {
         )
     }
 
-    /// The group's dimensions must include the attributes that the filter reads.
+    /// Whether a group meets all conditions of the filter. The group's dimensions must include the
+    /// attributes that the filter reads.
     pub(crate) fn matches(&self, group: &Group) -> bool {
         let is_met = |(subject, pattern): &(Subject, Regex)| {
             pattern.is_match(match subject {
@@ -165,7 +167,8 @@ fn compile(pattern: &str) -> Regex {
     SpanProcessing::compile(pattern).expect("the patterns were checked")
 }
 
-/// Only the two ends of a call are renamed: spans inside a server, such as those of its middleware,
+/// Builds a span name from the attributes of OpenTelemetry's conventions, such as `GET /user/{id}`.
+/// Only server and client spans get one: spans inside a server, such as those of its middleware,
 /// often have the route too.
 fn conventional_name(group: &Group) -> Option<String> {
     if !matches!(group.kind, SpanKind::Server | SpanKind::Client) {
@@ -188,7 +191,7 @@ fn conventional_name(group: &Group) -> Option<String> {
 
 /// The attributes that span processing reads. They may repeat.
 pub(crate) fn attributes(rules: &SpanProcessing) -> impl Iterator<Item = &str> {
-    let of_filters = rules.drop.iter().flat_map(|filter| filter.attributes.keys());
-    let of_conventions: &[&str] = if rules.name_by_conventions { &CONVENTIONS } else { &[] };
-    of_conventions.iter().copied().chain(of_filters.map(String::as_str))
+    let filter_keys = rules.drop.iter().flat_map(|filter| filter.attributes.keys());
+    let convention_keys: &[&str] = if rules.name_by_conventions { &CONVENTIONS } else { &[] };
+    convention_keys.iter().copied().chain(filter_keys.map(String::as_str))
 }

@@ -32,14 +32,20 @@ struct ResourceAttribute {
 }
 
 impl Resource {
-    /// `values` has an entry for each key that is read of resources.
-    pub(super) fn of(values: &[Option<AnyValue>]) -> Self {
-        let attribute = |(key, value): (usize, &Option<AnyValue>)| {
-            let mut limit = TextLimit::default();
-            let text = limit.shorten(text(value.as_ref()?));
-            Some(ResourceAttribute { key, text, is_shortened: limit.any_shortened })
-        };
-        Resource { attributes: values.iter().enumerate().filter_map(attribute).collect() }
+    /// Builds a resource from its decoded values, with an entry for each key that is read of
+    /// resources.
+    pub(super) fn from_values(values: &[Option<AnyValue>]) -> Self {
+        Resource {
+            attributes: values
+                .iter()
+                .enumerate()
+                .filter_map(|(key, value)| {
+                    let mut limit = TextLimit::default();
+                    let text = limit.shorten(text(value.as_ref()?));
+                    Some(ResourceAttribute { key, text, is_shortened: limit.any_shortened })
+                })
+                .collect(),
+        }
     }
 
     /// Adds those attributes of a pod that the resource lacks. `names` are those of the keys that
@@ -67,7 +73,7 @@ impl Resource {
         }
     }
 
-    /// The memory of its attributes, in bytes.
+    /// The memory of the resource's attributes, in bytes.
     fn bytes(&self) -> usize {
         let texts: usize = self.attributes.iter().map(|attribute| attribute.text.capacity()).sum();
         texts + self.attributes.capacity() * size_of::<ResourceAttribute>()
@@ -122,14 +128,15 @@ impl Resources {
 
     pub(super) fn find(&self, tenant: u32, bytes: &[u8]) -> Option<u32> {
         let hash = self.hash(bytes);
-        let is_it = |&at: &u32| {
+        let is_match = |&at: &u32| {
             let cached = &self.cached[at as usize];
             cached.tenant == tenant && cached.hash == hash
         };
-        self.by_bytes.find(hash as u64, is_it).copied()
+        self.by_bytes.find(hash as u64, is_match).copied()
     }
 
-    /// `class_of` encodes what the resources of a class have in common.
+    /// Caches a resource under its encoding `bytes`, and returns its index. `class_of` encodes what
+    /// the resources of a class have in common.
     pub(super) fn add(
         &mut self,
         tenant: u32,
@@ -140,9 +147,9 @@ impl Resources {
         let at = self.cached.len() as u32;
         let hash = self.hash(bytes);
         self.bytes += resource.bytes();
-        let of_class = self.hash(&class_of(&resource));
+        let class_hash = self.hash(&class_of(&resource));
         let next_class = self.classes.len() as u32;
-        let class = *self.classes.entry(of_class).or_insert(next_class);
+        let class = *self.classes.entry(class_hash).or_insert(next_class);
         self.cached.push(CachedResource { tenant, class, hash, resource });
         let cached = &self.cached;
         self.by_bytes.insert_unique(hash as u64, at, |&at| cached[at as usize].hash as u64);

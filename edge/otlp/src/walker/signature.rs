@@ -13,7 +13,7 @@
 #[derive(Debug)]
 pub(super) struct Signature {
     bytes: Vec<u8>,
-    /// The position of the next part.
+    /// The position in `bytes` at which the next part is written.
     len: usize,
     parts: usize,
 }
@@ -62,8 +62,8 @@ impl Signature {
         self.bytes.resize(self.len + FIRST_BYTES, 0);
     }
 
-    /// Adds the first `len` of the bytes. Returns false if the part is too long, or if `bytes` has
-    /// fewer than [`READ_BEHIND`] bytes.
+    /// Adds the first `len` of the bytes as a part of the signature. Returns false if the part is
+    /// too long, or if `bytes` has fewer than [`READ_BEHIND`] bytes.
     #[inline(always)]
     #[must_use]
     pub(super) fn push(&mut self, bytes: &[u8], len: usize) -> bool {
@@ -134,7 +134,7 @@ impl Signature {
         self.len = self.len.next_multiple_of(BLOCK_BYTES);
     }
 
-    /// The finished signature.
+    /// Returns the finished signature as blocks.
     #[inline(always)]
     pub(super) fn blocks(&self) -> &[Block] {
         self.bytes[..self.len].as_chunks().0
@@ -145,26 +145,26 @@ pub(super) type Block = [u8; BLOCK_BYTES];
 
 #[inline(always)]
 pub(super) fn hash(blocks: &[Block], seed: u64) -> u64 {
-    let mut one = seed;
-    let mut two = seed.rotate_left(32);
-    let secret = seed.rotate_left(13) | 1;
-    let another = seed.rotate_left(51) | 1;
+    let mut low_lane = seed;
+    let mut high_lane = seed.rotate_left(32);
+    let low_secret = seed.rotate_left(13) | 1;
+    let high_secret = seed.rotate_left(51) | 1;
     for block in blocks {
         let [a, b, c, d] = words(block);
-        one = fold(one ^ a, secret ^ b);
-        two = fold(two ^ c, another ^ d);
+        low_lane = fold(low_lane ^ a, low_secret ^ b);
+        high_lane = fold(high_lane ^ c, high_secret ^ d);
     }
-    fold(one ^ secret, two ^ another)
+    fold(low_lane ^ low_secret, high_lane ^ high_secret)
 }
 
 #[inline(always)]
-pub(super) fn are_same(one: &[Block], other: &[Block]) -> bool {
-    let differ = one.iter().zip(other).fold([0; 4], |differ, (one, other)| {
-        let one = words(one);
-        let other = words(other);
-        std::array::from_fn(|at| differ[at] | (one[at] ^ other[at]))
+pub(super) fn are_same(left: &[Block], right: &[Block]) -> bool {
+    let differ = left.iter().zip(right).fold([0; 4], |differ, (left, right)| {
+        let left = words(left);
+        let right = words(right);
+        std::array::from_fn(|at| differ[at] | (left[at] ^ right[at]))
     });
-    differ == [0; 4] && one.len() == other.len()
+    differ == [0; 4] && left.len() == right.len()
 }
 
 #[inline(always)]
@@ -213,14 +213,14 @@ mod tests {
             alike in vec([proptest::option::of(vec(0u8..2, 0..20)), proptest::option::of(vec(0u8..2, 0..20))], 1..6),
             behind: u8,
         ) {
-            let one = signature(&parts, behind);
-            let two = signature(&parts, !behind);
-            prop_assert!(are_same(&one, &two));
-            prop_assert_eq!(hash(&one, 9), hash(&two, 9));
-            let (one, two): (Vec<_>, Vec<_>) = alike.into_iter().map(|[a, b]| (a, b)).unzip();
-            let of_one = signature(&one, 1);
-            let of_two = signature(&two, 0);
-            prop_assert_eq!(are_same(&of_one, &of_two), one == two);
+            let first = signature(&parts, behind);
+            let second = signature(&parts, !behind);
+            prop_assert!(are_same(&first, &second));
+            prop_assert_eq!(hash(&first, 9), hash(&second, 9));
+            let (first, second): (Vec<_>, Vec<_>) = alike.into_iter().map(|[a, b]| (a, b)).unzip();
+            let first_signature = signature(&first, 1);
+            let second_signature = signature(&second, 0);
+            prop_assert_eq!(are_same(&first_signature, &second_signature), first == second);
         }
     }
 

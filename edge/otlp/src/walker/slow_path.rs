@@ -10,7 +10,6 @@ use prost::Message;
 use tributary_model::SpanIds;
 
 use super::attribute_keys::AttributeKeys;
-use super::grouping::SpanFields;
 use super::{Broken, span};
 use crate::fields::values;
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
@@ -36,6 +35,15 @@ pub(super) struct SpanView<'a> {
     pub(super) trace_state: &'a [u8],
     pub(super) ids: Option<SpanIds>,
     pub(super) parent: [u8; 8],
+}
+
+/// The fields of a span on which its groups depend, beside its attributes.
+#[derive(Clone, Copy)]
+pub(super) struct SpanFields<'a> {
+    pub(super) name: &'a [u8],
+    pub(super) kind: i32,
+    pub(super) status: i32,
+    pub(super) has_parent: bool,
 }
 
 impl<'a> SpanView<'a> {
@@ -88,8 +96,9 @@ fn attribute_key(attribute: &[u8]) -> Result<&[u8], BrokenWire> {
     Ok(found)
 }
 
-/// The values of the wanted ones of `keys`. If a key occurs several times, the first attribute
-/// counts; one without a value counts as absent.
+/// Decodes the values of those `keys` that pass `is_wanted`, from the attributes in `field` of a
+/// message. If a key occurs several times, the first attribute counts; one without a value counts
+/// as absent.
 pub(super) fn attributes(
     message: &[u8],
     field: u32,
@@ -118,9 +127,9 @@ pub(super) fn attributes(
 /// Reads an attribute that holds nothing but one text, which may be large or not UTF-8. The
 /// beginning that it returns is longer than the part that is kept.
 fn plain_text(attribute: &[u8]) -> Option<KeyValue> {
-    let mut all = values(attribute, KEY_VALUE_VALUE);
-    let mut fields = Cursor::new(all.next()?);
-    if all.next().is_some() || fields.key().ok()? != Key::of(ANY_VALUE_STRING, LENGTH) {
+    let mut parts = values(attribute, KEY_VALUE_VALUE);
+    let mut fields = Cursor::new(parts.next()?);
+    if parts.next().is_some() || fields.key().ok()? != Key::of(ANY_VALUE_STRING, LENGTH) {
         return None;
     }
     let text = fields.bytes().ok()?;

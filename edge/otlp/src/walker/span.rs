@@ -25,7 +25,7 @@ pub(super) struct RawSpan<'a> {
     pub(super) end_ns: u64,
     pub(super) status: i32,
     pub(super) trace_state: &'a [u8],
-    /// Zeros if there is none, or if it has another length.
+    /// The id of the span's parent. Zeros if there is none, or if it does not have 8 bytes.
     pub(super) parent: [u8; 8],
     pub(super) last_event: Option<&'a [u8]>,
     /// Whether the span ends with its span id and trace id, as the Collector writes them.
@@ -82,8 +82,8 @@ pub(super) fn read<'a>(
         let second_length = length.wrapping_sub(second);
         let second_head =
             || Some(usize::from(u16::from_le_bytes(*window[second..].first_chunk()?)));
-        let first = (HEAD_BYTES, first_length);
-        let second = (second + 2, second_length);
+        let first = WindowPart { start: HEAD_BYTES, len: first_length };
+        let second = WindowPart { start: second + 2, len: second_length };
         match head & SHORT_ATTRIBUTE {
             KEY_FIRST => {
                 if second_head()? != usize::from(KEY_VALUE_VALUE) | second_length << 8 {
@@ -107,20 +107,27 @@ pub(super) fn read<'a>(
     (left.len() == behind).then_some(raw)
 }
 
+/// The position of an attribute's key or value, counted from the start of the attribute.
+#[derive(Clone, Copy)]
+struct WindowPart {
+    start: usize,
+    len: usize,
+}
+
 /// Reads an attribute whose key and value have these positions and lengths. It is compiled once for
 /// each order, so that the first position is a constant.
 #[inline(always)]
 fn short_attribute<'a>(
     attribute: &'a [u8],
     window: &[u8; WINDOW_BYTES],
-    key: (usize, usize),
-    value: (usize, usize),
+    key: WindowPart,
+    value: WindowPart,
     keys: &AttributeKeys,
     values: &mut FoundValues<'a>,
 ) {
-    if keys.may_have(window, key.0 + key.1 - HEAD_BYTES, key.1) {
-        let key = PaddedBytes { from: &attribute[key.0..], len: key.1 };
-        let value = PaddedBytes { from: &attribute[value.0..], len: value.1 };
+    if keys.may_have(window, key.start + key.len - HEAD_BYTES, key.len) {
+        let key = PaddedBytes { from: &attribute[key.start..], len: key.len };
+        let value = PaddedBytes { from: &attribute[value.start..], len: value.len };
         store_value(key, value, keys, values);
     }
 }
@@ -327,8 +334,8 @@ fn long_split(bytes: &[u8]) -> Option<(PaddedBytes<'_>, &[u8])> {
     Some((PaddedBytes { from, len }, from.get(len..)?))
 }
 
-/// Nearly all attributes are short. Their first four bytes are the tag and length of the attribute
-/// and those of its first field, and are compared as one word.
+/// The size in bytes of a short attribute's head: the tag and length of the attribute and those of
+/// its first field. Nearly all attributes are short, and their head is compared as one word.
 const HEAD_BYTES: usize = 4;
 const SHORT_ATTRIBUTE: u32 = 0x80ff_80ff;
 const KEY_FIRST: u32 = (ATTRIBUTE as u32) | (KEY_VALUE_KEY as u32) << 16;

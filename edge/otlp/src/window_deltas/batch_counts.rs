@@ -15,12 +15,21 @@ use super::cells::{Cells, ROW_BYTES};
 use super::flushed_groups::GROUPS_PER_LOCK;
 use crate::group_table::GroupTable;
 
-/// What a shard gets, as [`BATCH_TARGET_BYTES`] counts it.
+/// The size of the data that a flush sends to one shard, as [`BATCH_TARGET_BYTES`] counts it.
 #[derive(Clone, Copy, Default)]
 struct ShardSize {
     bytes: usize,
     /// The size of the largest group or label set. A batch may begin by repeating one.
     largest_definition: usize,
+}
+
+/// Upper bounds for the size of one aggregate in one window.
+#[derive(Default)]
+struct AggregateSize {
+    /// The size of the rows of all its members.
+    member_bytes: usize,
+    /// The size of the largest definition among its members that is counted in this window.
+    definition_bytes: usize,
 }
 
 struct ShardSizes {
@@ -30,8 +39,9 @@ struct ShardSizes {
 }
 
 impl WindowDeltas {
-    /// For the windows that `passes` accepts: at least as many batches as [`Self::batches`] makes
-    /// without a limit, for the same shards.
+    /// Returns, for each shard with data, an upper bound on the number of batches that
+    /// [`Self::batches`] makes without a limit from `samples` and the windows that `passes`
+    /// accepts.
     pub fn batch_counts(
         &self,
         passes: impl Fn(WindowEnd) -> bool,
@@ -43,7 +53,7 @@ impl WindowDeltas {
         let mut sizes = ShardSizes { by_shard, defined: Vec::new() };
         for ((end, layout), cells) in self.by_window.iter().filter(|((end, _), _)| passes(*end)) {
             let buckets = self.layouts[layout].buckets();
-            sizes.add_window((*layout, day_of(end.0)), cells, buckets, table);
+            sizes.add_window(*layout, day_of(end.0), cells, buckets, table);
         }
         sizes.add_samples(samples);
         let with_data = (0..).zip(sizes.by_shard).filter(|(_, size)| size.bytes > 0);
@@ -54,14 +64,14 @@ impl WindowDeltas {
 impl ShardSizes {
     fn add_window(
         &mut self,
-        layout_and_day: (LayoutId, i64),
+        layout: LayoutId,
+        day: i64,
         cells: &Cells,
         buckets: usize,
         table: &GroupTable,
     ) {
         let shards = self.by_shard.len() as u16;
-        // The size of each aggregate's members, and that of its definition if it is counted here.
-        let mut aggregates = HashMap::<GroupId, (usize, usize)>::new();
+        let mut aggregates = HashMap::<GroupId, AggregateSize>::new();
         let mut rows = cells.row_sizes().peekable();
         while rows.peek().is_some() {
             let definitions = table.read();
@@ -71,26 +81,26 @@ impl ShardSizes {
                 if self.defined.len() <= at {
                     self.defined.resize(at + 1, None);
                 }
-                let is_new = self.defined[at].replace(layout_and_day) != Some(layout_and_day);
+                let is_new = self.defined[at].replace((layout, day)) != Some((layout, day));
                 let definition = if is_new { group.encoded.len() } else { 0 };
                 self.add(group.id.shard(shards), bytes, definition);
                 if let Some(aggregate) = group.aggregate {
-                    let (members, largest) = aggregates.entry(aggregate).or_default();
-                    *members += bytes;
-                    *largest = definition.max(*largest);
+                    let size = aggregates.entry(aggregate).or_default();
+                    size.member_bytes += bytes;
+                    size.definition_bytes = definition.max(size.definition_bytes);
                 }
             }
         }
         let largest_row = ROW_BYTES + buckets * size_of::<u64>();
-        for (id, (members, definition)) in aggregates {
-            self.add(id.shard(shards), members.min(largest_row), definition);
+        for (id, size) in aggregates {
+            self.add(id.shard(shards), size.member_bytes.min(largest_row), size.definition_bytes);
         }
     }
 
     fn add_samples(&mut self, samples: &[SampleRow<'_>]) {
         let shards = self.by_shard.len() as u16;
-        let unknown = samples.iter().filter(|row| !row.is_known);
-        let with_labels = HashSet::<_>::from_iter(unknown.map(|row| row.id));
+        let with_labels: HashSet<_> =
+            samples.iter().filter(|row| !row.is_known).map(|row| row.id).collect();
         for row in samples {
             let shard = row.id.shard(shards);
             self.add(shard, points_bytes(row.points), REFERENCE_BYTES);

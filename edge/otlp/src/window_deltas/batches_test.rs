@@ -18,28 +18,30 @@ fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>
     let value = "x".repeat(label_bytes);
     let mut request = RequestSamplesBuilder::new(&tenant);
     let mut expected = DeltaSet::default();
-    let points = Vec::from_iter(times.iter().map(|time| (*time, 1.0.into())));
+    let points: Vec<_> = times.iter().map(|time| (*time, 1.0.into())).collect();
     request.add(&mut vec![("a", &value)], &points);
     let labels = Labels::from_pairs([("a", &value)]);
     let id = SeriesId::of(&tenant, &labels);
     let series = SeriesContent { labels, points: points.into_iter().collect() };
     expected.tenant(&tenant).samples.insert(id, series);
     let request = request.finish();
-    let samples = Vec::from_iter(request.rows());
+    let samples: Vec<_> = request.rows().collect();
     let groups = GroupTable::new(1);
     let mut by_shard = WindowDeltas::default().batches(&samples, 1, |_| max_batches, &groups);
     let batches = by_shard.remove(&0).unwrap();
     let counts = WindowDeltas::default().batch_counts(|_| true, &samples, 1, &groups);
     assert!(counts[&0] as usize >= batches.len());
     let mut sum = DeltaSet::default();
-    batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(batch).unwrap()));
+    for batch in &batches {
+        sum.merge(DeltaSet::decode(batch).unwrap());
+    }
     assert!(sum == expected);
     batches
 }
 
 #[test]
 fn labels_that_each_batch_repeats_are_part_of_the_expected_number_of_batches() {
-    let times = Vec::from_iter(1..=400_000);
+    let times: Vec<_> = (1..=400_000).collect();
     assert!(batches(400 << 10, &times, usize::MAX).len() > 30);
 }
 
@@ -55,7 +57,7 @@ fn a_batch_ends_with_the_sample_that_reaches_the_target() {
 
 #[test]
 fn labels_count_once_for_each_day() {
-    let times = |step| Vec::from_iter((1..=360).map(|number| number * step));
+    let times = |step| (1..=360).map(|number| number * step).collect::<Vec<_>>();
     assert_eq!(batches(64 << 10, &times(1), usize::MAX).len(), 1);
     assert_eq!(batches(64 << 10, &times(DAY_MS), usize::MAX).len(), 360 / 8);
 }
@@ -66,7 +68,7 @@ proptest! {
         requests in vec(("[ab]", vec((vec(("[xy]", "[12]?"), 0..4), vec((0..4i64, 0..3u8), 0..3)), 0..6)), 0..4),
     ) {
         let mut expected = DeltaSet::default();
-        let mut all = Vec::new();
+        let mut built = Vec::new();
         for (tenant, series) in &requests {
             let tenant = Tenant::new(tenant).expect("valid");
             let mut builder = RequestSamplesBuilder::new(&tenant);
@@ -74,7 +76,7 @@ proptest! {
                 for (time_ms, value) in points {
                     expected.tenant(&tenant).sample(&tenant, Labels::from_pairs(labels.clone()), *time_ms, f64::from(*value));
                 }
-                let points = Vec::from_iter(points.iter().map(|(time_ms, value)| (*time_ms, f64::from(*value).into())));
+                let points: Vec<_> = points.iter().map(|(time_ms, value)| (*time_ms, f64::from(*value).into())).collect();
                 builder.add(&mut labels.iter().map(|(name, value)| (&**name, &**value)).collect(), &points);
             }
             let samples = builder.finish();
@@ -82,11 +84,11 @@ proptest! {
             samples.encode(&mut w);
             let decoded = RequestSamples::decode(&mut Reader::new(&w.into_bytes()));
             prop_assert_eq!(decoded.as_ref(), Ok(&samples));
-            all.push(samples);
+            built.push(samples);
         }
         let expected: std::collections::BTreeMap<_, _> = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, vec![part.encode()])).collect();
-        prop_assert_eq!(&RequestSamples::batches(&all, 3), &expected);
-        let rows = Vec::from_iter(all.iter().flat_map(RequestSamples::rows));
+        prop_assert_eq!(&RequestSamples::batches(&built, 3), &expected);
+        let rows: Vec<_> = built.iter().flat_map(RequestSamples::rows).collect();
         prop_assert_eq!(WindowDeltas::default().batches(&rows, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
     }
 }

@@ -4,16 +4,18 @@
 //! group has a number for each bucket from its lowest to its highest, so that adding a span needs
 //! no search.
 
-/// The number of buckets that fit into the memory of the pointer to many.
+/// The maximum number of buckets that are stored inline. They fit into the memory of the pointer in
+/// [`Buckets::Many`].
 const FEW: usize = 3;
-/// Many buckets grow by a multiple of this number.
+/// The array of [`Buckets::Many`] starts at, and grows by, a multiple of this many buckets.
 const GROWTH: u16 = 8;
 
 #[derive(Clone, Debug)]
 pub(super) enum Buckets {
-    /// The first `len` elements of both arrays, in the order of the buckets.
+    /// Up to [`FEW`] buckets, stored inline in ascending order. The first `len` elements of both
+    /// arrays are used.
     Few { len: u8, buckets: [u16; FEW], units: [u32; FEW] },
-    /// `first` is the bucket to which the first of `units` belongs.
+    /// A weight for each bucket of a range, which starts at the bucket `first`.
     Many { first: u16, units: Box<[u64]> },
 }
 
@@ -57,7 +59,8 @@ impl Buckets {
         }
     }
 
-    /// Returns false, and changes nothing, unless the result is still few buckets.
+    /// Adds weight to an inline bucket. Returns false, and changes nothing, if the result would not
+    /// fit into [`Buckets::Few`].
     #[inline(never)]
     fn add_to_few(&mut self, bucket: u16, more: u64) -> bool {
         let Buckets::Few { len, buckets, units } = self else { return false };
@@ -79,8 +82,9 @@ impl Buckets {
         true
     }
 
-    /// Returns many buckets that have all of these, and more weight in one.
+    /// Returns a copy as [`Buckets::Many`], wide enough for `bucket` and with `more` added to it.
     #[inline(never)]
+    #[expect(clippy::disallowed_methods, reason = "`for_each` is faster than `for` over a `chain`")]
     fn grown(&self, bucket: u16, more: u64) -> Self {
         let mut first = bucket;
         let mut last = bucket;
@@ -130,7 +134,7 @@ mod tests {
                 let sum = expected.entry(bucket).or_default();
                 *sum = sum.wrapping_add(more);
                 expected.retain(|_, units| *units > 0);
-                prop_assert_eq!(Vec::from_iter(buckets.iter()), Vec::from_iter(expected.clone()));
+                prop_assert_eq!(buckets.iter().collect::<Vec<_>>(), expected.clone().into_iter().collect::<Vec<_>>());
                 prop_assert_eq!(heap_bytes, buckets.heap_bytes());
             }
         }

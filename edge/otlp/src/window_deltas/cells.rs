@@ -67,7 +67,9 @@ impl Cells {
         let sum = cell.sum.wrapping_mul(weight.into());
         self.add_parts(
             cell.slot,
-            (weight * spans, spans, sum),
+            weight * spans,
+            spans,
+            sum,
             buckets.map(|bucket| (bucket, weight)),
         );
     }
@@ -77,14 +79,14 @@ impl Cells {
         let weight = u64::from(cell.weight.0);
         let spans: u64 = counts.iter().map(|count| u64::from(count.spans)).sum();
         let buckets = counts.iter().map(|count| (count.bucket, weight * u64::from(count.spans)));
-        self.add_parts(cell.slot, (weight.wrapping_mul(spans), spans, 0), buckets);
+        self.add_parts(cell.slot, weight.wrapping_mul(spans), spans, 0, buckets);
     }
 
     /// Adds all rows of another table. `bucket` says where each of its buckets is added.
     pub(super) fn merge(&mut self, other: &Cells, bucket: impl Fn(u16) -> u16) {
         for row in &other.rows {
             let buckets = row.buckets.iter().map(|(theirs, units)| (bucket(theirs), units));
-            self.add_parts(row.slot, (row.count, row.spans, row.sum), buckets);
+            self.add_parts(row.slot, row.count, row.spans, row.sum, buckets);
         }
     }
 
@@ -103,6 +105,7 @@ impl Cells {
     }
 
     /// Replaces `delta` by a row. Rows are numbered in the order of [`Self::slots`].
+    #[expect(clippy::disallowed_methods, reason = "`for_each` is faster than `for` over a `chain`")]
     pub(super) fn copy_row(&self, row: usize, delta: &mut Delta) {
         let Row { count, spans, sum, ref buckets, .. } = self.rows[row];
         delta.count = count;
@@ -123,7 +126,9 @@ impl Cells {
     fn add_parts(
         &mut self,
         slot: GroupIndex,
-        (count, spans, sum): (u64, u64, u128),
+        count: u64,
+        spans: u64,
+        sum: u128,
         buckets: impl Iterator<Item = (u16, u64)>,
     ) {
         let empty = || Row { slot, count: 0, spans: 0, sum: 0, buckets: Buckets::default() };
@@ -139,8 +144,8 @@ impl Cells {
 
     #[inline(always)]
     fn find(&self, slot: GroupIndex) -> Option<usize> {
-        let is_it = |&row: &u32| self.rows[row as usize].slot == slot;
-        self.by_slot.find(hash(slot), is_it).map(|row| *row as usize)
+        let is_match = |&row: &u32| self.rows[row as usize].slot == slot;
+        self.by_slot.find(hash(slot), is_match).map(|row| *row as usize)
     }
 
     #[inline(never)]
@@ -156,7 +161,8 @@ impl Cells {
 }
 
 impl RowSum {
-    /// Adds the row with this number.
+    /// Adds one row of `cells` to the sum.
+    #[expect(clippy::disallowed_methods, reason = "`for_each` is faster than `for` over a `chain`")]
     pub(super) fn add(&mut self, cells: &Cells, row: usize) {
         let row = &cells.rows[row];
         self.count = self.count.wrapping_add(row.count);
@@ -198,7 +204,7 @@ pub(super) fn hash(slot: GroupIndex) -> u64 {
 mod tests {
     use super::*;
 
-    fn of(cells: &Cells, slot: u32) -> Delta {
+    fn delta_at(cells: &Cells, slot: u32) -> Delta {
         let mut delta = Delta::default();
         cells.add_to(GroupIndex(slot), &mut delta);
         delta
@@ -209,11 +215,13 @@ mod tests {
         let mut cells = Cells::default();
         cells.add_parts(
             GroupIndex(9),
-            (7, 7, 1),
+            7,
+            7,
+            1,
             [100, 101, 102, 103, 311, 0, 100].map(|bucket| (bucket, 1)).into_iter(),
         );
         assert_eq!(
-            of(&cells, 9).buckets,
+            delta_at(&cells, 9).buckets,
             [(0, 1), (100, 2), (101, 1), (102, 1), (103, 1), (311, 1)]
         );
         assert_eq!(cells.bucket_bytes, 312 * 8);
@@ -223,12 +231,15 @@ mod tests {
     fn removing_groups_keeps_the_others() {
         let mut cells = Cells::default();
         for slot in 0..100 {
-            cells.add_parts(GroupIndex(slot), (1, 1, slot.into()), [(slot as u16, 1)].into_iter());
+            cells.add_parts(GroupIndex(slot), 1, 1, slot.into(), [(slot as u16, 1)].into_iter());
         }
         cells.retain(|slot| slot.0 % 3 == 0);
         assert_eq!((cells.len(), cells.bucket_bytes), (34, 0));
         assert!(cells.find(GroupIndex(1)).is_none() && cells.find(GroupIndex(99)).is_some());
-        assert_eq!(of(&cells, 99), Delta { count: 1, spans: 1, sum: 99, buckets: vec![(99, 1)] });
-        assert_eq!(of(&cells, 98), Delta::default());
+        assert_eq!(
+            delta_at(&cells, 99),
+            Delta { count: 1, spans: 1, sum: 99, buckets: vec![(99, 1)] }
+        );
+        assert_eq!(delta_at(&cells, 98), Delta::default());
     }
 }

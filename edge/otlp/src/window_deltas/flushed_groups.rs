@@ -24,9 +24,10 @@ pub(super) type Window<'a> = (&'a (WindowEnd, LayoutId), &'a Cells);
 pub(super) struct FlushedGroups {
     /// The tenants of the group table.
     pub(super) tenants: Vec<Tenant>,
-    /// Sorted by shard, and then as the canonical encoding requires.
+    /// The flushed groups and aggregates, sorted by shard and then as the canonical encoding
+    /// requires.
     pub(super) groups: Vec<FlushedGroup>,
-    /// Sorted by group, and within a group by window.
+    /// The positions of the encoded deltas, sorted by group and within a group by window.
     windows: Vec<EncodedWindow>,
     encoded: Vec<u8>,
 }
@@ -38,14 +39,14 @@ pub(super) struct FlushedGroup {
     layout: LayoutId,
     id: GroupId,
     slot: GroupIndex,
-    /// Whether `id` is not that of the group in `slot`, but that of its aggregate.
+    /// True if `id` is not that of the group in `slot`, but that of its aggregate.
     is_aggregate: bool,
-    /// The [`Source`] from which it was made.
+    /// The index of the [`Source`] from which this group was made.
     source: u32,
-    /// Whether several sources add to it. An aggregate has one for each member, and a group may
-    /// have had several indexes.
+    /// True if several sources add to this group. An aggregate has one for each member, and a group
+    /// may have had several indexes.
     is_sum: bool,
-    /// Its part of [`FlushedGroups::windows`].
+    /// The range of this group's windows in [`FlushedGroups::windows`].
     windows: Range<usize>,
 }
 
@@ -60,14 +61,15 @@ struct Source {
 #[derive(Clone, Copy)]
 struct EncodedWindow {
     end: WindowEnd,
-    /// Where its delta begins in [`FlushedGroups::encoded`].
+    /// Where the window's delta begins in [`FlushedGroups::encoded`].
     begin: usize,
     len: u32,
     group: u32,
 }
 
 impl FlushedGroups {
-    /// `windows` must be in the order of their ends.
+    /// Encodes the deltas of `windows`, which must be in the order of their ends, and sorts them by
+    /// group.
     pub(super) fn new(windows: &[Window<'_>], shards: u16, table: &GroupTable) -> Self {
         let tenants = table.read().tenants().to_vec();
         let (mut sources, source_of_rows) = find_sources(windows);
@@ -105,7 +107,7 @@ fn find_sources(windows: &[Window<'_>]) -> (Vec<Source>, Vec<u32>) {
     let hash = |layout: LayoutId, slot| super::cells::hash(slot) ^ layout.0;
     let mut sources = Vec::<Source>::new();
     let mut by_slot = HashTable::<u32>::new();
-    let mut of_rows = Vec::with_capacity(windows.iter().map(|(_, cells)| cells.len()).sum());
+    let mut source_of_rows = Vec::with_capacity(windows.iter().map(|(_, cells)| cells.len()).sum());
     for &(&(_, layout), cells) in windows {
         for slot in cells.slots() {
             let key = |at: &u32| (sources[*at as usize].layout, sources[*at as usize].slot);
@@ -119,10 +121,10 @@ fn find_sources(windows: &[Window<'_>]) -> (Vec<Source>, Vec<u32>) {
             if at == next {
                 sources.push(Source { layout, slot, groups: [None; 2] });
             }
-            of_rows.push(at);
+            source_of_rows.push(at);
         }
     }
-    (sources, of_rows)
+    (sources, source_of_rows)
 }
 
 /// Returns the sorted groups and aggregates of the sources, and notes their positions there.
@@ -152,11 +154,15 @@ fn groups_of(
             groups.extend(aggregate.map(|id| group(id, true)));
         }
     }
-    let mut by_name = Vec::from_iter(0..tenants.len());
+    let mut by_name: Vec<_> = (0..tenants.len()).collect();
     by_name.sort_unstable_by_key(|at| &tenants[*at]);
     let mut ranks = vec![0; tenants.len()];
-    by_name.into_iter().enumerate().for_each(|(rank, at)| ranks[at] = rank);
-    let key = |of: &FlushedGroup| (of.shard, ranks[of.tenant_at as usize], of.layout, of.id);
+    for (rank, at) in by_name.into_iter().enumerate() {
+        ranks[at] = rank;
+    }
+    let key = |group: &FlushedGroup| {
+        (group.shard, ranks[group.tenant_at as usize], group.layout, group.id)
+    };
     groups.sort_unstable_by_key(key);
 
     for (position, same) in (0..).zip(groups.chunk_by_mut(|a, b| key(a) == key(b))) {
@@ -201,7 +207,9 @@ fn encode(
         }
         summed.sort_unstable_by_key(|(group, _)| *group);
         for rows in summed.chunk_by(|a, b| a.0 == b.0) {
-            rows.iter().for_each(|(_, row)| sum.add(cells, *row as usize));
+            for (_, row) in rows {
+                sum.add(cells, *row as usize);
+            }
             sum.move_to(&mut delta);
             add(rows[0].0, &delta);
         }
@@ -210,10 +218,12 @@ fn encode(
     (encoded, w.into_bytes())
 }
 
-/// A counting sort, which also gives each group its range of windows.
+/// Sorts the encoded windows by group with a counting sort, and gives each group its range of them.
 fn sort_by_group(unsorted: &[EncodedWindow], groups: &mut [FlushedGroup]) -> Vec<EncodedWindow> {
     let mut next = vec![0; groups.len()];
-    unsorted.iter().for_each(|window| next[window.group as usize] += 1);
+    for window in unsorted {
+        next[window.group as usize] += 1;
+    }
     let mut begin = 0;
     for (group, next) in groups.iter_mut().zip(&mut next) {
         group.windows = begin..begin + *next;

@@ -55,9 +55,9 @@ impl WindowDeltas {
         windows.map(|(_, cells)| cells.bytes() + 200).sum()
     }
 
-    /// Where to split a flush that would exceed `bytes`. If the windows up to `until` hold more
-    /// than that, returns the last window end after `after` up to which they do not, but at least
-    /// the first window end after `after`.
+    /// Returns the window end at which to split a flush that would exceed `bytes`, or `None` if it
+    /// needs no split. If the windows up to `until` hold more than that, returns the last window
+    /// end after `after` up to which they do not, but at least the first window end after `after`.
     pub fn part(&self, bytes: usize, after: WindowEnd, until: WindowEnd) -> Option<WindowEnd> {
         let mut sum = 0;
         let mut part = None;
@@ -74,12 +74,13 @@ impl WindowDeltas {
     /// Adds a request's deltas.
     pub fn merge(&mut self, layout: &Layout, request: &RequestDeltas) {
         self.add_layout(request.layout, layout);
-        let mut cells = request.cells.iter();
         match request.windows[..] {
             [] => {}
             [end] => {
                 let window = self.by_window.entry((end, request.layout)).or_default();
-                cells.for_each(|cell| window.add(cell, request.buckets(cell)));
+                for cell in &request.cells {
+                    window.add(cell, request.buckets(cell));
+                }
             }
             _ => {
                 // The windows are taken out of the map, so that all of them can be changed at the
@@ -90,7 +91,7 @@ impl WindowDeltas {
                     .iter()
                     .map(|end| self.by_window.remove(&key(end)).unwrap_or_default())
                     .collect();
-                for cell in cells.by_ref() {
+                for cell in &request.cells {
                     let window = &mut windows[cell.window as usize];
                     window.add(cell, request.buckets(cell));
                 }
@@ -137,10 +138,10 @@ impl WindowDeltas {
         max_batches: impl Fn(u16) -> usize,
         table: &GroupTable,
     ) -> BTreeMap<u16, Vec<Vec<u8>>> {
-        let windows = Vec::from_iter(&self.by_window);
+        let windows: Vec<_> = self.by_window.iter().collect();
         let flushed = FlushedGroups::new(&windows, shards, table);
         let groups = flushed.groups.chunk_by(|a, b| a.shard == b.shard);
-        let mut groups = BTreeMap::from_iter(groups.map(|groups| (groups[0].shard, groups)));
+        let mut groups: BTreeMap<_, _> = groups.map(|groups| (groups[0].shard, groups)).collect();
         let mut by_shard = vec![Vec::new(); shards.into()];
         for row in samples {
             by_shard[usize::from(row.id.shard(shards))].push(row);
@@ -235,15 +236,19 @@ impl Totals {
         open: &WindowDeltas,
     ) -> Option<Delta> {
         let mut total = Delta::default();
-        for (_, cells) in open.by_window.iter().filter(|((_, of), _)| *of == id) {
+        for (_, cells) in open.by_window.iter().filter(|((_, layout), _)| *layout == id) {
             cells.add_to(slot, &mut total);
         }
-        total.buckets.iter_mut().for_each(|(bucket, _)| *bucket = classic[usize::from(*bucket)]);
+        for (bucket, _) in &mut total.buckets {
+            *bucket = classic[usize::from(*bucket)];
+        }
         total.buckets.dedup_by(|(bucket, units), (kept, sum)| {
             *sum = sum.wrapping_add(if bucket == kept { *units } else { 0 });
             bucket == kept
         });
-        self.layouts.get(&id).inspect(|flushed| flushed.add_to(slot, &mut total));
+        if let Some(flushed) = self.layouts.get(&id) {
+            flushed.add_to(slot, &mut total);
+        }
         (total.spans > 0).then_some(total)
     }
 }
@@ -313,14 +318,15 @@ mod tests {
             let up = Labels::from_pairs([("__name__", "up")]);
             expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);
             let samples = samples.finish();
-            let batches = window_deltas.batches(&Vec::from_iter(samples.rows()), shards, |_| 1, &groups);
-            let counts = window_deltas.batch_counts(|_| true, &Vec::from_iter(samples.rows()), shards, &groups);
-            prop_assert_eq!(counts, BTreeMap::from_iter(batches.keys().map(|shard| (*shard, 1))));
+            let rows: Vec<_> = samples.rows().collect();
+            let batches = window_deltas.batches(&rows, shards, |_| 1, &groups);
+            let counts = window_deltas.batch_counts(|_| true, &rows, shards, &groups);
+            prop_assert_eq!(counts, batches.keys().map(|shard| (*shard, 1)).collect::<BTreeMap<_, _>>());
             let batches: BTreeMap<_, _> = batches.into_iter().map(|(shard, only)| (shard, only.concat())).collect();
             let by_shard: BTreeMap<u16, Vec<u8>> =
                 expected.with_aggregates().by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();
             prop_assert_eq!(batches, by_shard);
-            let members = BTreeSet::from_iter(requests.iter().flatten().map(|span| (span.0, span.1)));
+            let members: BTreeSet<_> = requests.iter().flatten().map(|span| (span.0, span.1)).collect();
             prop_assert_eq!(groups.len(), members.len(), "aggregates are not in the table");
         }
     }
@@ -341,11 +347,11 @@ mod tests {
             let Interned { slot, number: named, .. } = intern(groups, &tenant, number);
             deltas.add_cell(slot, named, window, Observation::from_duration(layout, duration_ns));
             let layout_content = expected.tenant(&tenant).layout(layout.id(), layout);
-            let of_group = layout_content
+            let group_content = layout_content
                 .groups
                 .entry(group(number).id(&tenant))
                 .or_insert_with(|| GroupContent { group: group(number), windows: BTreeMap::new() });
-            let delta = of_group.windows.entry(end).or_default();
+            let delta = group_content.windows.entry(end).or_default();
             delta.observe(layout, duration_ns);
         }
         window_deltas.merge(layout, &deltas);
@@ -363,7 +369,7 @@ mod tests {
             add(&spans, &layout, &groups, &mut window_deltas, &mut expected);
             assert_eq!(groups.retire(|_| false), 1);
         }
-        assert_eq!(BTreeSet::from_iter(window_deltas.slots()).len(), 2);
+        assert_eq!(window_deltas.slots().collect::<BTreeSet<_>>().len(), 2);
         let batches = window_deltas.batches(&[], 1, |_| 1, &groups);
         assert_eq!(batches[&0], [expected.with_aggregates().encode()]);
     }
@@ -384,16 +390,16 @@ mod tests {
         let mut totals = Totals::default();
         totals.add(&window_deltas.take(|end| end.0 == 10_000));
         let slot = intern(&groups, &Tenant::new("t0").expect("valid"), 1).slot;
-        let of = |totals: &Totals, open: &WindowDeltas| {
+        let sum_and_buckets = |totals: &Totals, open: &WindowDeltas| {
             let total =
                 totals.of(slot, layout.id(), &layout.classic_buckets(layout.bounds_ns()), open);
             total.map(|delta| (delta.sum / 1024, delta.buckets))
         };
-        assert_eq!(of(&totals, &window_deltas), Some((12, vec![(0, 2048)])));
-        assert_eq!(of(&totals, &WindowDeltas::default()), Some((5, vec![(0, 1024)])));
+        assert_eq!(sum_and_buckets(&totals, &window_deltas), Some((12, vec![(0, 2048)])));
+        assert_eq!(sum_and_buckets(&totals, &WindowDeltas::default()), Some((5, vec![(0, 1024)])));
         totals.retain(|kept| kept == slot);
-        assert_eq!(of(&totals, &WindowDeltas::default()), Some((5, vec![(0, 1024)])));
+        assert_eq!(sum_and_buckets(&totals, &WindowDeltas::default()), Some((5, vec![(0, 1024)])));
         totals.retain(|kept| kept != slot);
-        assert_eq!(of(&totals, &WindowDeltas::default()), None);
+        assert_eq!(sum_and_buckets(&totals, &WindowDeltas::default()), None);
     }
 }

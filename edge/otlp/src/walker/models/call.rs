@@ -11,13 +11,16 @@ use crate::request_deltas::Observation;
 /// The `error_type` of all errors that mean a rate limit.
 pub(super) const RATE_LIMIT: &str = "rate_limit";
 
-/// A span that describes a call.
+/// A span that describes a call to a language model, with the ids by which it is matched to other
+/// spans of that call.
 #[derive(Debug)]
 pub(in crate::walker) struct ModelSpan {
     pub(in crate::walker) call: ModelCall,
-    /// Hashes of the instrumentation scope's name, the resource and the response's id.
+    /// A hash of the instrumentation scope's name.
     pub(super) scope: NonZeroU32,
+    /// A hash of the resource as it was sent.
     pub(super) resource: u128,
+    /// A hash of the response id, if the span reports one.
     pub(super) response: Option<u64>,
     pub(super) ids: Option<SpanIds>,
     pub(super) parent: [u8; 8],
@@ -26,11 +29,12 @@ pub(in crate::walker) struct ModelSpan {
 #[derive(Clone, Debug)]
 pub(in crate::walker) struct ModelCall {
     pub(in crate::walker) service: String,
-    /// The dimensions of all its metrics.
+    /// The dimensions that all metrics of the call have.
     pub(super) labels: Labels,
     pub(super) has_failed: bool,
-    /// These two are empty if they are unknown.
+    /// The type of the call's error, or empty if it is unknown.
     pub(super) error_type: String,
+    /// The reason why the model stopped, or empty if it is unknown.
     pub(super) finish_reason: &'static str,
     pub(super) start_ns: u64,
     pub(in crate::walker) end_ns: u64,
@@ -38,27 +42,34 @@ pub(in crate::walker) struct ModelCall {
     pub(super) usage: Usage,
 }
 
-/// The numbers that not every library reports.
+/// The token counts and the time to the first token of a call. Not every library reports them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
-    /// In the order of [`TokenKind::ALL`].
+    /// The number of tokens of each kind, in the order of [`TokenKind::ALL`].
     pub(super) tokens: [Option<u64>; TokenKind::ALL.len()],
     pub(super) first_token_ns: Option<u64>,
 }
 
-/// What a request has to count of a call.
+/// A call together with the parts of it that a request has to count.
 pub(in crate::walker) struct Addition {
     pub(in crate::walker) call: ModelCall,
     pub(super) parts: Parts,
 }
 
-/// Some of what there is to count of a call.
+/// A subset of what can be counted of a call. Different requests can count different parts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Parts {
-    /// The call itself, with its duration.
+    /// True if the call itself is included, with its duration.
     has_call: bool,
     has_first_token: bool,
     tokens: [u64; TokenKind::ALL.len()],
+}
+
+/// What a call adds to one of its groups, which is given by its family and dimensions.
+pub(in crate::walker) struct GroupObservation {
+    pub(in crate::walker) family: Family,
+    pub(in crate::walker) dimensions: Labels,
+    pub(in crate::walker) observation: Observation,
 }
 
 impl Parts {
@@ -70,7 +81,7 @@ impl Parts {
         }
     }
 
-    /// `other` has to be a part of it.
+    /// Subtracts `other`, which has to be a subset of these parts.
     pub(super) fn without(self, other: Parts) -> Self {
         Parts {
             has_call: self.has_call && !other.has_call,
@@ -81,12 +92,12 @@ impl Parts {
 }
 
 impl ModelCall {
-    /// The memory of its texts, in bytes.
+    /// The memory of the call's service name, labels and error type, in bytes.
     pub(in crate::walker) fn text_bytes(&self) -> usize {
         self.service.len() + self.labels.bytes() + self.error_type.len()
     }
 
-    /// Takes the labels that it lacks from another description of the call.
+    /// Fills in the call's missing labels from another span's description of the same call.
     pub(super) fn complete_labels(&mut self, other: &ModelCall) {
         for (name, value) in other.labels.iter() {
             if self.labels.get(name).is_none() {
@@ -105,8 +116,12 @@ impl ModelCall {
         self.end_ns.saturating_sub(self.start_ns)
     }
 
-    /// The wait for the first token is left out, unless the model was reasoning meanwhile.
+    /// The mean time for each output token, or `None` if the call failed or has none. The wait for
+    /// the first token is excluded, unless the model was reasoning meanwhile.
     fn output_token_ns(&self) -> Option<u64> {
+        if self.has_failed {
+            return None;
+        }
         let output = self.usage.count(TokenKind::Output);
         let (wait_ns, tokens) = match self.usage.first_token_ns {
             Some(wait_ns) if self.usage.count(TokenKind::Reasoning) == 0 => {
@@ -114,7 +129,7 @@ impl ModelCall {
             }
             _ => (0, output),
         };
-        self.duration_ns().checked_sub(wait_ns)?.checked_div(tokens).filter(|_| !self.has_failed)
+        self.duration_ns().checked_sub(wait_ns)?.checked_div(tokens)
     }
 }
 
@@ -127,7 +142,8 @@ impl Usage {
         self.count(TokenKind::CacheRead) + self.count(TokenKind::CacheWrite)
     }
 
-    /// Takes the numbers that it lacks from another description of the call. None of them falls.
+    /// Fills in missing token counts and times from another span's description of the same call. No
+    /// number decreases.
     pub(super) fn complete(&mut self, other: &Usage) {
         let cached_before = self.cached();
         for (own, other) in self.tokens.iter_mut().zip(other.tokens) {
@@ -145,17 +161,19 @@ impl Usage {
 }
 
 impl Addition {
-    /// What it adds to each of its groups, which are given by their families and dimensions.
-    pub(in crate::walker) fn observations(
-        &self,
-        layout: &Layout,
-    ) -> Vec<(Family, Labels, Observation)> {
+    /// Returns what the call adds to each of its groups.
+    pub(in crate::walker) fn observations(&self, layout: &Layout) -> Vec<GroupObservation> {
         let Addition { call, parts } = self;
         let weight = call.weight;
-        let mut all = Vec::new();
-        let mut add_time = |time, labels, duration_ns| {
-            let observation = Observation::from_duration(layout, duration_ns);
-            all.push((Family::Model(time), labels, Observation { weight, ..observation }));
+        let mut observations = Vec::new();
+        let mut add_time = |time, dimensions, duration_ns| {
+            let observation =
+                Observation { weight, ..Observation::from_duration(layout, duration_ns) };
+            observations.push(GroupObservation {
+                family: Family::Model(time),
+                dimensions,
+                observation,
+            });
         };
         if parts.has_call {
             let status = if call.has_failed { StatusCode::Error } else { StatusCode::Ok };
@@ -168,7 +186,9 @@ impl Addition {
                 add_time(ModelTime::OutputToken, call.labels.clone(), time_ns);
             }
         }
-        if let Some(time_ns) = call.usage.first_token_ns.filter(|_| parts.has_first_token) {
+        if parts.has_first_token
+            && let Some(time_ns) = call.usage.first_token_ns
+        {
             add_time(ModelTime::FirstToken, call.labels.clone(), time_ns);
         }
         for (kind, count) in TokenKind::ALL.into_iter().zip(parts.tokens) {
@@ -176,9 +196,13 @@ impl Addition {
             if count > 0 || (parts.has_call && call.usage.tokens[kind as usize].is_some()) {
                 let value = Amount::from_whole(count).0;
                 let observation = Observation { weight, bucket: None, value };
-                all.push((kind.family(), call.labels.clone(), observation));
+                observations.push(GroupObservation {
+                    family: kind.family(),
+                    dimensions: call.labels.clone(),
+                    observation,
+                });
             }
         }
-        all
+        observations
     }
 }

@@ -8,7 +8,7 @@ use self::Fact::{
 };
 use TokenKind::{CacheRead, CacheWrite, Input, Output, Reasoning};
 
-/// Something that a span can say about a call.
+/// A property of a model call that a span's attributes can report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fact {
     /// What kind of step a span is, in conventions that have no operation.
@@ -27,8 +27,8 @@ pub(super) enum Fact {
     HttpStatus,
 }
 
-/// The first attribute of a fact that a span has counts. After a `#` comes a JSON pointer into the
-/// attribute's text.
+/// The attributes that can report each fact, in order of preference. After a `#` comes a JSON
+/// pointer into the attribute's text.
 ///
 /// `gen_ai.*` is from OpenTelemetry, OpenLLMetry and OpenLIT, `llm.*` and `embedding.*` from
 /// OpenInference, and `ai.*` from the Vercel AI SDK. OpenLIT's `gen_ai.server.time_to_first_token`
@@ -95,7 +95,7 @@ pub(super) const ATTRIBUTES: &[(Fact, &str)] = &[
     (HttpStatus, "http.response.status_code"),
 ];
 
-/// Every span of a call has one of these attributes.
+/// The attributes that mark a span as a possible model call. Every span of a call has one of them.
 pub(super) const MARKERS: [&str; 8] = [
     "openinference.span.kind",
     "ai.operationId",
@@ -127,7 +127,8 @@ pub(super) const CALL_ROLES: [(&str, &str); 5] = [
     (".doStream", ""),
 ];
 
-/// An operation with one of these words is no call, and may repeat the tokens of its calls.
+/// The words that mark an operation as a wrapper around model calls, such as an agent. It is not
+/// counted, since it may repeat the tokens of its calls.
 pub(super) const OUTER_OPERATIONS: [&str; 4] = ["agent", "workflow", "tool", "task"];
 
 /// Libraries that pass on Anthropic's number of input tokens, which lacks those of the cache: the
@@ -153,7 +154,7 @@ pub(super) const RATE_LIMITS: [&str; 4] =
 /// The names that stand in for an attribute of OpenTelemetry's conventions if a tenant uses it as a
 /// dimension or in a sum. Those of other conventions do not, since there a call could count twice.
 pub(in crate::walker) fn other_names(name: &str) -> impl Iterator<Item = &'static str> {
-    let mut facts = ATTRIBUTES.chunk_by(|one, next| one.0 == next.0);
+    let mut facts = ATTRIBUTES.chunk_by(|row, next| row.0 == next.0);
     let rows = facts.find(|rows| rows[0].1 == name).unwrap_or_default();
     let namespace = name.split('.').next();
     rows.iter().skip(1).map(|row| row.1).filter(move |other| other.split('.').next() == namespace)

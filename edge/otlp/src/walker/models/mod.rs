@@ -14,7 +14,7 @@ mod reader;
 mod recent_calls;
 mod tenant_calls;
 
-pub(super) use call::ModelSpan;
+pub(super) use call::{GroupObservation, ModelSpan};
 pub(super) use conventions::other_names;
 pub(super) use reader::{ModelReader, SpanOrigin};
 pub use recent_calls::{ClaimedCalls, RecentCalls};

@@ -30,19 +30,29 @@ use crate::walker::text_limit::TextLimit;
 const MAX_TOKENS: f64 = (1u64 << 50) as f64;
 const SPAN_STATUS: u32 = 15;
 const STATUS_MESSAGE: u32 = 2;
-/// So many bytes of an error's message are searched for a rate limit.
+/// The number of bytes at the start of an error message that are searched for a rate limit.
 const MESSAGE_BYTES: usize = 200;
 
 #[derive(Debug)]
 pub(in crate::walker) struct ModelReader {
     keys: AttributeKeys,
-    /// Each row of [`ATTRIBUTES`], with the index of its key and its JSON pointer.
-    rows: Vec<(Fact, usize, Option<&'static str>)>,
+    /// The rows of [`ATTRIBUTES`], with their keys resolved.
+    rows: Vec<FactSource>,
     /// For each of [`LABELS`], the attribute of the resource that stands in for it.
-    of_resource: Vec<Attribute>,
+    resource_fallbacks: Vec<Attribute>,
 }
 
-/// Where a span comes from.
+/// An attribute that can report a fact.
+#[derive(Debug)]
+struct FactSource {
+    fact: Fact,
+    /// The index of the attribute's key.
+    key: usize,
+    /// The JSON pointer into the attribute's text, if the fact is only a part of it.
+    pointer: Option<&'static str>,
+}
+
+/// The resource and the instrumentation scope of a span.
 pub(in crate::walker) struct SpanOrigin<'a> {
     pub(in crate::walker) resource: &'a Resource,
     /// The hash of the resource as it was sent.
@@ -51,7 +61,7 @@ pub(in crate::walker) struct SpanOrigin<'a> {
     pub(in crate::walker) scope: &'a [u8],
 }
 
-/// The attributes of one span.
+/// The decoded attributes of one span, looked up by the [`Fact`] that they report.
 struct Facts<'a> {
     reader: &'a ModelReader,
     values: Vec<Option<AnyValue>>,
@@ -67,27 +77,35 @@ impl ModelReader {
         markers
     }
 
-    /// Adds the keys that it needs of resources.
+    /// Builds the reader, and adds the resource attributes that it needs to `resource_keys`.
     pub(in crate::walker) fn new(resource_keys: &mut KeyList) -> Self {
         let mut keys = KeyList::default();
         let row = |&(fact, name): &(Fact, &'static str)| match name.split_once('#') {
-            Some((name, pointer)) => (fact, keys.index(name), Some(pointer)),
-            None => (fact, keys.index(name), None),
+            Some((name, pointer)) => {
+                FactSource { fact, key: keys.index(name), pointer: Some(pointer) }
+            }
+            None => FactSource { fact, key: keys.index(name), pointer: None },
         };
         ModelReader {
             rows: ATTRIBUTES.iter().map(row).collect(),
             keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
-            of_resource: LABELS.iter().map(|(_, name)| resource_keys.attribute(name)).collect(),
+            resource_fallbacks: LABELS
+                .iter()
+                .map(|(_, name)| resource_keys.attribute(name))
+                .collect(),
         }
     }
 
-    /// Returns `None` if the span is no call. `group` is its group in the span metrics, and numbers
-    /// that cannot be used are added to `invalid_numbers`.
+    /// Reads what a span says about a model call. Returns `None` if the span is no call. `group` is
+    /// its group in the span metrics, and numbers that cannot be used are counted in
+    /// `invalid_numbers`.
     pub(in crate::walker) fn read(
         &self,
-        (bytes, span): (&[u8], &SpanView<'_>),
+        bytes: &[u8],
+        span: &SpanView<'_>,
         origin: &SpanOrigin<'_>,
-        (group, weight): (Group, Weight),
+        group: Group,
+        weight: Weight,
         invalid_numbers: &mut u64,
     ) -> Result<Option<ModelSpan>, Broken> {
         let values =
@@ -95,9 +113,11 @@ impl ModelReader {
         let facts = Facts { reader: self, values };
         let Group { service, dimensions: mut labels, .. } = group.without_churning_labels();
         labels.retain(|name| name != NESTED && !DEFAULT_DIMENSIONS.contains(&name));
-        for ((fact, name), attribute) in LABELS.into_iter().zip(&self.of_resource) {
-            let of_resource = || Some(attribute.in_resource(origin.resource)?.0.to_owned());
-            if let Some(value) = facts.text(fact).or_else(of_resource) {
+        for ((fact, name), attribute) in LABELS.into_iter().zip(&self.resource_fallbacks) {
+            if let Some(value) = facts
+                .text(fact)
+                .or_else(|| Some(attribute.in_resource(origin.resource)?.0.to_owned()))
+            {
                 labels.set(name, value);
             }
         }
@@ -147,8 +167,8 @@ impl ModelReader {
 
 impl Facts<'_> {
     fn value(&self, wanted: Fact) -> Option<Cow<'_, AnyValue>> {
-        let mut rows = self.reader.rows.iter().filter(|(fact, ..)| *fact == wanted);
-        rows.find_map(|(_, key, pointer)| {
+        let mut rows = self.reader.rows.iter().filter(|row| row.fact == wanted);
+        rows.find_map(|FactSource { key, pointer, .. }| {
             let value = self.values[*key].as_ref()?;
             let Some(pointer) = pointer else { return Some(Cow::Borrowed(value)) };
             let json: serde_json::Value = serde_json::from_str(&text(value)).ok()?;
@@ -162,7 +182,10 @@ impl Facts<'_> {
 
     fn text(&self, fact: Fact) -> Option<String> {
         let found = text(&*self.value(fact)?);
-        (!found.is_empty()).then(|| TextLimit::default().shorten(found))
+        if found.is_empty() {
+            return None;
+        }
+        Some(TextLimit::default().shorten(found))
     }
 
     fn usage(&self, invalid_numbers: &mut u64) -> Usage {
@@ -200,7 +223,8 @@ impl Facts<'_> {
         let status = self.text(Fact::HttpStatus).unwrap_or_default();
         let name = self.text(Fact::ErrorType).or_else(exception).unwrap_or_else(|| status.clone());
         let name = TextLimit::default().shorten(name);
-        let message = values(span, SPAN_STATUS).flat_map(|of| values(of, STATUS_MESSAGE)).last();
+        let message =
+            values(span, SPAN_STATUS).flat_map(|status| values(status, STATUS_MESSAGE)).last();
         let message = message.map(|text| &text[..text.len().min(MESSAGE_BYTES)]);
         let words = format!("{name}.{}", String::from_utf8_lossy(message.unwrap_or_default()));
         let words = words.to_lowercase().replace(['_', ' '], "");

@@ -14,11 +14,13 @@ use tributary_model::Tenant;
 use super::call::{Addition, ModelSpan, Parts};
 use super::tenant_calls::TenantCalls;
 
-/// The memory for all tenants, in bytes. Beyond it, the tenant with the most loses its oldest calls.
+/// The memory limit for the calls of all tenants, in bytes. Beyond it, the oldest calls of the
+/// largest tenant are evicted.
 const MAX_BYTES: usize = 16 << 20;
-/// A call is forgotten after this time, in nanoseconds. It covers the retries of an SDK's exporter.
+/// How long a call is remembered, in nanoseconds. It covers the retries of an SDK's exporter.
 const LIFETIME_NS: u64 = 120 * 1_000_000_000;
-/// The most steps of a request that can be undone. The calls of earlier ones are forgotten by then.
+/// The maximum number of a request's changes that are kept for undoing them. The calls of earlier
+/// ones are forgotten by then.
 const MAX_UNDONE: usize = 64 << 10;
 
 #[derive(Debug, Default)]
@@ -35,14 +37,14 @@ struct State {
 pub struct ClaimedCalls {
     recent: Arc<RecentCalls>,
     tenant: Tenant,
-    /// Each with the number of its call.
+    /// The changes to undo, each with the number of its call.
     steps: VecDeque<(u64, Step)>,
     duplicates: u64,
 }
 
 #[derive(Debug)]
 enum Step {
-    /// The call got a span of this scope.
+    /// A span of this instrumentation scope was added to the call.
     Described(NonZeroU32),
     Counted(Parts),
 }
@@ -59,7 +61,7 @@ impl ClaimedCalls {
         ClaimedCalls { recent, tenant, steps: VecDeque::new(), duplicates: 0 }
     }
 
-    /// The memory that it holds, in bytes.
+    /// The memory that the list of changes holds, in bytes.
     pub fn bytes(&self) -> usize {
         self.steps.capacity() * size_of::<(u64, Step)>()
     }
@@ -71,7 +73,7 @@ impl ClaimedCalls {
         self.duplicates
     }
 
-    /// Assigns spans to calls, and returns what has to be counted of these.
+    /// Assigns spans to new or known calls, and returns what the request has to count of each call.
     pub(in crate::walker) fn claim(
         &mut self,
         mut spans: Vec<ModelSpan>,

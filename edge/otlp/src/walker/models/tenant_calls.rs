@@ -17,19 +17,21 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::call::{Addition, ModelCall, ModelSpan, Parts};
 
-/// The most spans of one call.
+/// The maximum number of spans that can describe one call.
 const MAX_SCOPES: usize = 4;
-/// For each evidence, a search looks at so many sets of scopes, and twice at so many calls of each.
+/// The maximum number of sets of scopes that a search examines for each [`Evidence`].
 const MAX_SCOPE_SETS: usize = 8;
+/// The maximum number of calls that a search examines at each end of a set of scopes.
 const MAX_CANDIDATES: usize = 64;
-/// Spans with the same response id may be this far apart, in nanoseconds.
+/// The greatest gap between two spans with the same response id that are taken for one call, in
+/// nanoseconds.
 const RESPONSE_GAP_NS: u64 = 10_000_000_000;
-/// Spans end together if their ends are closer than this, in nanoseconds.
+/// The difference below which the end times of two spans count as the same, in nanoseconds.
 const SAME_END_NS: u64 = 100_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct TenantCalls {
-    /// By their numbers, which ascend with their arrival.
+    /// The remembered calls by their numbers, which ascend with their arrival.
     calls: BTreeMap<u64, Remembered>,
     index: BTreeSet<IndexEntry>,
     bytes: usize,
@@ -39,14 +41,15 @@ pub(super) struct TenantCalls {
 pub(super) struct Remembered {
     call: ModelCall,
     pub(super) arrival_ns: u64,
-    /// What requests have counted of it. That is not all if one of them was refused.
+    /// The parts of the call that requests have counted. Some are missing if a request was refused.
     counted: Parts,
     described: Described,
-    /// The hashes under which the index has it.
+    /// The hashes under which the call is indexed.
     keys: Vec<u64>,
 }
 
-/// Which spans a call has.
+/// A summary of the spans that have described a call: their scopes, and whether any had a response
+/// id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Described {
     scopes: [Option<NonZeroU32>; MAX_SCOPES],
@@ -70,13 +73,14 @@ enum Evidence {
     /// their own. A parent without tokens may even be of the same scope, as the AI SDK's span
     /// around embeddings is.
     Parent,
-    /// The same as `Parent`, for a span that arrives after its parent.
+    /// The span is the child of the other, and arrives after it. The conditions are those of
+    /// `Parent`.
     Child,
-    /// One lacks a response id, both or neither have failed, and they have the same tokens and
-    /// trace. Without output tokens, they also have the same model.
+    /// The spans have the same trace and tokens, one lacks a response id, and both or neither have
+    /// failed. Without output tokens, they also have the same model.
     Trace,
-    /// The same as `Trace`, with the resource in place of the trace. Without any tokens, they also
-    /// have the same provider.
+    /// The spans have the same resource, and meet the other conditions of `Trace`. Without any
+    /// tokens, they also have the same provider.
     Resource,
 }
 
@@ -138,7 +142,7 @@ impl TenantCalls {
         }
     }
 
-    /// Returns what nobody has counted of a call, and leaves that to the caller.
+    /// Returns the parts of a call that no request has counted yet, and marks them as counted.
     pub(super) fn take_uncounted(&mut self, number: u64) -> Addition {
         let known = self.calls.get_mut(&number).expect("it was just added or joined");
         let all = Parts::all(&known.call.usage);
@@ -146,7 +150,7 @@ impl TenantCalls {
         Addition { call: known.call.clone(), parts }
     }
 
-    /// Leaves parts that were taken to the next span of the call.
+    /// Marks parts of a call as uncounted again, so that the next span of the call counts them.
     pub(super) fn give_back(&mut self, number: u64, parts: Parts) {
         if let Some(known) = self.calls.get_mut(&number) {
             known.counted = known.counted.without(parts);
@@ -155,7 +159,9 @@ impl TenantCalls {
 
     pub(super) fn remove(&mut self, number: u64) -> Option<Remembered> {
         let known = self.calls.remove(&number)?;
-        known.entries(number).for_each(|entry| _ = self.index.remove(&entry));
+        for entry in known.entries(number) {
+            self.index.remove(&entry);
+        }
         self.bytes -= known.bytes();
         Some(known)
     }
@@ -169,7 +175,7 @@ impl TenantCalls {
     /// The different sets of scopes among the calls with a key.
     fn scope_sets(&self, key: u64) -> impl Iterator<Item = Described> {
         let next =
-            move |from| self.index.range((from, Unbounded)).next().filter(|of| of.key == key);
+            move |from| self.index.range((from, Unbounded)).next().filter(|entry| entry.key == key);
         let first = next(Included(IndexEntry { key, ..IndexEntry::default() }));
         let after = move |last: &&IndexEntry| {
             next(Excluded(IndexEntry { end_ns: u64::MAX, number: u64::MAX, ..**last }))
@@ -221,7 +227,8 @@ impl Remembered {
         self.keys.iter().map(move |key| IndexEntry { key: *key, ..entry })
     }
 
-    /// The nodes of the two trees can be half empty.
+    /// Estimates the call's memory in bytes. The nodes of the two trees can be half empty, so their
+    /// entries count twice.
     fn bytes(&self) -> usize {
         2 * (size_of::<Self>() + self.keys.len() * size_of::<IndexEntry>()) + self.call.text_bytes()
     }
@@ -239,7 +246,8 @@ impl Described {
 }
 
 impl Evidence {
-    /// A hash of what has to be equal. `is_stored` says that it is for the index, not for a search.
+    /// Hashes the fields that two spans must share for this evidence. `is_stored` is true for the
+    /// key that goes into the index, and false for that of a search.
     fn key(self, span: &ModelSpan, is_stored: bool) -> Option<u64> {
         let call = &span.call;
         let alike = (call.has_failed, call.usage.count(TokenKind::Input));
@@ -251,7 +259,10 @@ impl Evidence {
                 let ids = span.ids?;
                 let is_parent = (self == Evidence::Parent) != is_stored;
                 let parent = if is_parent { ids.span } else { span.parent };
-                (ids.trace, (parent != [0; 8]).then_some(parent)?, call.has_failed).hash(hasher);
+                if parent == [0; 8] {
+                    return None;
+                }
+                (ids.trace, parent, call.has_failed).hash(hasher);
             }
             Evidence::Trace => (span.ids?.trace, alike).hash(hasher),
             Evidence::Resource => (span.resource, alike).hash(hasher),
@@ -259,19 +270,19 @@ impl Evidence {
         Some(hasher.finish())
     }
 
-    /// Checks what the key does not cover.
-    fn holds(self, one: &ModelCall, other: &ModelCall) -> bool {
-        let inputs = [one, other].map(|call| call.usage.count(TokenKind::Input));
+    /// Checks the conditions of this evidence that [`Self::key`] does not cover.
+    fn holds(self, first: &ModelCall, second: &ModelCall) -> bool {
+        let inputs = [first, second].map(|call| call.usage.count(TokenKind::Input));
         match self {
             Evidence::ResponseId => true,
             Evidence::Parent | Evidence::Child => {
                 inputs[0] == inputs[1]
                     || inputs.contains(&0)
-                    || one.end_ns.abs_diff(other.end_ns) < SAME_END_NS
+                    || first.end_ns.abs_diff(second.end_ns) < SAME_END_NS
             }
-            Evidence::Trace => are_alike(one, other),
+            Evidence::Trace => are_alike(first, second),
             Evidence::Resource => {
-                are_alike(one, other) && (inputs[0] > 0 || provider(one) == provider(other))
+                are_alike(first, second) && (inputs[0] > 0 || provider(first) == provider(second))
             }
         }
     }
@@ -279,20 +290,21 @@ impl Evidence {
 
 /// Whether nothing that both report tells two calls apart. OpenLLMetry can count one output token
 /// too many. Libraries differ in what they call the model, so equal output counts for more.
-fn are_alike(one: &ModelCall, other: &ModelCall) -> bool {
+fn are_alike(first: &ModelCall, second: &ModelCall) -> bool {
     let both =
-        |kind: TokenKind| one.usage.tokens[kind as usize].zip(other.usage.tokens[kind as usize]);
+        |kind: TokenKind| first.usage.tokens[kind as usize].zip(second.usage.tokens[kind as usize]);
     let models =
-        [one, other].map(|of| of.labels.get(ModelLabel::REQUEST_MODEL).unwrap_or_default());
-    let is_same_cache = |kind| both(kind).is_none_or(|(one, other)| one == other);
+        [first, second].map(|call| call.labels.get(ModelLabel::REQUEST_MODEL).unwrap_or_default());
+    let is_same_cache = |kind| both(kind).is_none_or(|(first, second)| first == second);
     let is_same_response = match both(TokenKind::Output) {
-        Some((one @ 1.., other @ 1..)) => one.abs_diff(other) <= 1,
+        Some((first @ 1.., second @ 1..)) => first.abs_diff(second) <= 1,
         _ => models[0].contains(models[1]) || models[1].contains(models[0]),
     };
     is_same_response && is_same_cache(TokenKind::CacheRead) && is_same_cache(TokenKind::CacheWrite)
 }
 
-/// The AI SDK adds the name of the API to it, as in `openai.chat`.
+/// The provider of a call, without the name of the API that the AI SDK appends, as in
+/// `openai.chat`.
 fn provider(call: &ModelCall) -> Option<&str> {
     call.labels.get(ModelLabel::PROVIDER)?.split('.').next()
 }

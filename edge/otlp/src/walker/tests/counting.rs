@@ -92,7 +92,7 @@ fn exemplar_is_the_slowest_span_of_a_cell() {
         let mut walker = TestWalker::new(config).walker;
         let walked = walker.walk(&bytes, &Tenant::default(), NOW).expect("decodes");
         let exemplars = walked.exemplars.iter();
-        exemplars.map(|one| (one.duration_ns, one.ids.span[0])).collect::<Vec<_>>()
+        exemplars.map(|exemplar| (exemplar.duration_ns, exemplar.ids.span[0])).collect::<Vec<_>>()
     };
     assert_eq!(walk(&Config::default()), [(8, 2), (3, 4), (0, 0)]);
     assert_eq!(walk(&Config { exemplars: false, ..Config::default() }), []);
@@ -171,10 +171,12 @@ fn totals_stay_exact_beyond_the_limit_of_groups() {
     assert_eq!(total, (10, 50_000));
     let content = &read.content.tenants[&Tenant::default()];
     let groups = content.layouts.values().flat_map(|layout| layout.groups.values());
-    let overflow = |group: &&tributary_model::GroupContent| {
-        group.group.dimensions.get("otel.metric.overflow") == Some("true")
-    };
-    assert_eq!(groups.filter(overflow).count(), 1);
+    assert_eq!(
+        groups
+            .filter(|group| { group.group.dimensions.get("otel.metric.overflow") == Some("true") })
+            .count(),
+        1
+    );
 }
 
 #[test]
@@ -225,14 +227,14 @@ fn large_attributes_are_rejected_only_if_they_are_read() {
 #[test]
 fn texts_of_any_length_are_shortened() {
     let config = Config { dimensions: vec!["code".into()], ..Config::default() };
-    let of = |length: usize| {
+    let with_length = |length: usize| {
         let attributes = vec![attribute("code", Value::StringValue("ü".repeat(length)))];
         folded(&config, vec![Span { attributes, ..span("a", NOW, NOW) }])
     };
-    let short = of(600);
+    let short = with_length(600);
     assert_eq!((short.accepted, short.shortened), (1, 1));
-    assert_eq!(of(40_000), short);
-    assert_eq!(of(300_000), short);
+    assert_eq!(with_length(40_000), short);
+    assert_eq!(with_length(300_000), short);
 }
 
 /// The sum in microseconds that a span of this duration adds.
@@ -293,13 +295,13 @@ fn long_names_are_shortened_at_a_character_boundary() {
     assert_eq!((folded.accepted, folded.shortened), (2, 1));
     let mut groups = folded.content.tenants.values().flat_map(|t| t.layouts.values());
     let groups = &groups.next().expect("one layout").groups;
-    assert!(groups.values().any(|of_group| of_group.group.span_name == "ü".repeat(512)));
+    assert!(groups.values().any(|content| content.group.span_name == "ü".repeat(512)));
 }
 
 #[test]
 fn a_default_batch_of_a_collector_is_never_too_large() {
     // Each span is a call to a model from a pod of its own, with a name of the greatest length.
-    let of_pod = |number: u64| {
+    let pod_block = |number: u64| {
         let text = |key, text: String| attribute(key, Value::StringValue(text));
         let count = |kind| attribute(&format!("gen_ai.usage.{kind}_tokens"), Value::IntValue(1));
         let tokens =
@@ -314,7 +316,7 @@ fn a_default_batch_of_a_collector_is_never_too_large() {
         attributes.extend(keys.map(|key| text(key, format!("{number:p<63}"))));
         block
     };
-    let batch = ExportTraceServiceRequest { resource_spans: (0..8192).map(of_pod).collect() };
+    let batch = ExportTraceServiceRequest { resource_spans: (0..8192).map(pod_block).collect() };
     let folded = fold(&Config::default(), &batch.encode_to_vec()).unwrap();
     assert_eq!((folded.accepted, folded.overflowed), (8192, 0));
 }
@@ -340,7 +342,7 @@ fn request_with_too_many_cells_or_bytes_is_rejected() {
 fn many_different_resources_are_rejected_and_leave_no_memory_behind() {
     // Each resource has only a `dropped_attributes_count`, of three bytes.
     let block = |n: u32| [10, 6, 10, 4, 16, n as u8 | 128, (n >> 7) as u8 | 128, (n >> 14) as u8];
-    let bytes = Vec::from_iter((0..600_000).flat_map(block));
+    let bytes: Vec<_> = (0..600_000).flat_map(block).collect();
     let mut walker = TestWalker::new(&Config::default()).walker;
     let refused = walker.walk(&bytes, &Tenant::default(), NOW).expect_err("too many");
     assert!(refused.to_string().contains("different resources"), "{refused}");
@@ -356,10 +358,10 @@ fn the_cache_forgets_rare_groups_even_if_none_is_retired() {
         walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
         walker.cache.known.len()
     };
-    let of_frequent = cached_after("frequent");
-    assert!(cached_after("rare") > of_frequent);
+    let frequent_len = cached_after("frequent");
+    assert!(cached_after("rare") > frequent_len);
     assert_eq!(groups.retire(|_| true), 0);
-    assert_eq!(cached_after("frequent"), of_frequent);
+    assert_eq!(cached_after("frequent"), frequent_len);
 }
 
 #[test]

@@ -11,9 +11,13 @@ use crate::exception::{ERROR_TYPE, EXCEPTION_TYPE};
 use crate::walker::{Config, Tenant};
 
 fn failed_with(types: &[&str]) -> Span {
-    let event =
-        |name: &&str| Event { attributes: vec![text(EXCEPTION_TYPE, name)], ..Event::default() };
-    Span { events: types.iter().map(event).collect(), ..span("a", NOW, NOW) }
+    Span {
+        events: types
+            .iter()
+            .map(|name| Event { attributes: vec![text(EXCEPTION_TYPE, name)], ..Event::default() })
+            .collect(),
+        ..span("a", NOW, NOW)
+    }
 }
 
 /// The `error.type` with which a request's only span is counted.

@@ -61,9 +61,9 @@ fn a_sum_keeps_small_amounts_and_large_ones() {
         (Value::IntValue(9_000_000_000_001), "9000000000001000"),
         (Value::IntValue(i64::MAX), "0"),
     ] {
-        let one = Span { attributes: vec![attribute("cost", each)], ..span("a", NOW - 1, NOW) };
+        let costly = Span { attributes: vec![attribute("cost", each)], ..span("a", NOW - 1, NOW) };
         let expected = format!(r#"cost_total{{service_name="shop"}} {total}"#);
-        assert_eq!(series(&mut walker, &request(vec![one; 1000])), [expected]);
+        assert_eq!(series(&mut walker, &request(vec![costly; 1000])), [expected]);
     }
 }
 

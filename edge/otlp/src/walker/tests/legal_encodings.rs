@@ -124,10 +124,10 @@ fn unknown(out: &mut Vec<u8>, rng: &mut Rng, depth: u32) {
 
 /// Encodes the same message in another way.
 fn rewritten(message: &[u8], schema: &Schema, rng: &mut Rng) -> Vec<u8> {
-    let mut all = Vec::new();
+    let mut unwritten = Vec::new();
     for (number, wire_type, value) in fields(message) {
-        let of_message = schema.messages.iter().find(|(field, ..)| *field == number);
-        if let Some((_, inner, is_repeated)) = of_message {
+        let nested = schema.messages.iter().find(|(field, ..)| *field == number);
+        if let Some((_, inner, is_repeated)) = nested {
             let inner_fields = fields(&value);
             let cut = if *is_repeated || inner_fields.is_empty() || !rng.one_in(3) {
                 inner_fields.len()
@@ -139,9 +139,11 @@ fn rewritten(message: &[u8], schema: &Schema, rng: &mut Rng) -> Vec<u8> {
                     continue;
                 }
                 let mut bytes = Vec::new();
-                piece.iter().for_each(|field| write(&mut bytes, field, &mut Rng::new(3)));
+                for field in piece {
+                    write(&mut bytes, field, &mut Rng::new(3));
+                }
                 if !(piece.is_empty() && cut == inner_fields.len() && cut > 0) {
-                    all.push((number, wire_type, rewritten(&bytes, inner, rng)));
+                    unwritten.push((number, wire_type, rewritten(&bytes, inner, rng)));
                 }
             }
         } else {
@@ -150,18 +152,19 @@ fn rewritten(message: &[u8], schema: &Schema, rng: &mut Rng) -> Vec<u8> {
                     LENGTH => b"other".to_vec(),
                     _ => 77u64.to_le_bytes().to_vec(),
                 };
-                all.push((number, wire_type, other));
+                unwritten.push((number, wire_type, other));
             }
-            all.push((number, wire_type, value));
+            unwritten.push((number, wire_type, value));
         }
     }
     // Shuffle the fields, but keep those with the same number in order.
     let mut out = Vec::new();
-    while !all.is_empty() {
-        let drawn = if rng.one_in(3) { rng.below(all.len()) } else { 0 };
-        let number = all[drawn].0;
-        let first = all.iter().position(|field| field.0 == number).expect("it is one of them");
-        let field = all.remove(first);
+    while !unwritten.is_empty() {
+        let drawn = if rng.one_in(3) { rng.below(unwritten.len()) } else { 0 };
+        let number = unwritten[drawn].0;
+        let first =
+            unwritten.iter().position(|field| field.0 == number).expect("it is one of them");
+        let field = unwritten.remove(first);
         if rng.one_in(8) {
             unknown(&mut out, rng, 0);
         }
@@ -186,8 +189,9 @@ fn value() -> impl Strategy<Value = Option<AnyValue>> {
     });
     let pair = (prop_oneof![Just("a"), Just("b"), Just("")], scalar.clone());
     let map = vec(pair, 0..3).prop_map(|pairs| {
-        let pair = |(key, value)| otlp::attribute(key, value);
-        Value::KvlistValue(KeyValueList { values: pairs.into_iter().map(pair).collect() })
+        Value::KvlistValue(KeyValueList {
+            values: pairs.into_iter().map(|(key, value)| otlp::attribute(key, value)).collect(),
+        })
     });
     let any = prop_oneof![
         8 => scalar.prop_map(Some),
@@ -227,8 +231,14 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         value,
         ..Default::default()
     });
-    let event = |attributes| Event { name: "e".into(), attributes, ..Default::default() };
-    vec(vec(attribute, 0..3).prop_map(event), 0..3)
+    vec(
+        vec(attribute, 0..3).prop_map(|attributes| Event {
+            name: "e".into(),
+            attributes,
+            ..Default::default()
+        }),
+        0..3,
+    )
 }
 
 fn spans() -> impl Strategy<Value = Span> {
@@ -243,9 +253,9 @@ fn spans() -> impl Strategy<Value = Span> {
     let parent = prop_oneof![Just(vec![]), Just(vec![4; 8]), Just(vec![0; 8]), Just(vec![4; 3])];
     let urls = vec!["http://a/1", "http://a/2", "http://a:81?b", "http://b", "a"];
     let attributes = (attributes(), proptest::option::of(proptest::sample::select(urls))).prop_map(
-        |(mut all, url)| {
-            all.extend(url.map(|url| otlp::text("http.url", url)));
-            all
+        |(mut attributes, url)| {
+            attributes.extend(url.map(|url| otlp::text("http.url", url)));
+            attributes
         },
     );
     (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes, state, parent, events())
@@ -289,10 +299,12 @@ pub(crate) fn requests() -> impl Strategy<Value = ExportTraceServiceRequest> {
         Just(None),
         attributes().prop_map(|attributes| Some(OtlpResource { attributes, ..Default::default() }))
     ];
-    let of_resource = (resource, vec(scope, 0..3)).prop_map(|(resource, scope_spans)| {
-        ResourceSpans { resource, scope_spans, ..Default::default() }
+    let block = (resource, vec(scope, 0..3)).prop_map(|(resource, scope_spans)| ResourceSpans {
+        resource,
+        scope_spans,
+        ..Default::default()
     });
-    vec(of_resource, 0..4).prop_map(|resource_spans| ExportTraceServiceRequest { resource_spans })
+    vec(block, 0..4).prop_map(|resource_spans| ExportTraceServiceRequest { resource_spans })
 }
 
 pub(crate) fn config() -> Config {
@@ -327,12 +339,12 @@ thread_local! {
 /// Encodes the same message with the fields in descending order, as the OpenTelemetry Collector
 /// does.
 fn descending(message: &[u8], schema: &Schema) -> Vec<u8> {
-    let mut all = fields(message);
-    all.sort_by_key(|(number, ..)| std::cmp::Reverse(*number));
+    let mut sorted = fields(message);
+    sorted.sort_by_key(|(number, ..)| std::cmp::Reverse(*number));
     let mut out = Vec::new();
-    for (number, wire_type, value) in all {
-        let of_message = schema.messages.iter().find(|(field, ..)| *field == number);
-        let value = of_message.map_or(value.clone(), |(_, inner, _)| descending(&value, inner));
+    for (number, wire_type, value) in sorted {
+        let nested = schema.messages.iter().find(|(field, ..)| *field == number);
+        let value = nested.map_or(value.clone(), |(_, inner, _)| descending(&value, inner));
         write(&mut out, &(number, wire_type, value), &mut Rng::new(3));
     }
     out
@@ -411,8 +423,8 @@ fn generated_encodings_differ() {
         ..Default::default()
     };
     let plain = otlp::encode_traces([otlp::resource_spans([], vec![span; 4])]);
-    let all: std::collections::BTreeSet<_> =
+    let encodings: std::collections::BTreeSet<_> =
         (0..50).map(|seed| rewritten(&plain, &REQUEST, &mut Rng::new(seed))).collect();
-    assert_eq!(all.len(), 50);
-    assert!(all.iter().any(|bytes| bytes.len() > plain.len() + 40));
+    assert_eq!(encodings.len(), 50);
+    assert!(encodings.iter().any(|bytes| bytes.len() > plain.len() + 40));
 }

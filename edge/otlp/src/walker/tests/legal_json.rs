@@ -193,10 +193,14 @@ fn span(span: &Span, rng: &mut Rng) -> String {
     });
     let parent =
         span.parent_span_id.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
-    let events = Vec::from_iter(span.events.iter().map(|event| {
-        let fields = attributes(&event.attributes, rng).into_iter().collect();
-        object(fields, false, rng)
-    }));
+    let events: Vec<_> = span
+        .events
+        .iter()
+        .map(|event| {
+            let fields = attributes(&event.attributes, rng).into_iter().collect();
+            object(fields, false, rng)
+        })
+        .collect();
     let known = [
         unless(span.name.is_empty(), "name", name, rng),
         unless(span.kind == 0, "kind", span.kind.to_string(), rng),
@@ -213,7 +217,7 @@ fn span(span: &Span, rng: &mut Rng) -> String {
 }
 
 fn scope_spans(scope: &ScopeSpans, rng: &mut Rng) -> String {
-    let spans = scope.spans.iter().map(|it| span(it, rng)).collect();
+    let spans = scope.spans.iter().map(|item| span(item, rng)).collect();
     let spans = list(spans, rng);
     let known = [
         unless(scope.spans.is_empty(), "spans", spans, rng),
@@ -223,22 +227,22 @@ fn scope_spans(scope: &ScopeSpans, rng: &mut Rng) -> String {
     object(known.into_iter().flatten().collect(), false, rng)
 }
 
-fn resource_spans(of_resource: &ResourceSpans, rng: &mut Rng) -> String {
-    let scopes = of_resource.scope_spans.iter().map(|scope| scope_spans(scope, rng)).collect();
+fn resource_spans(block: &ResourceSpans, rng: &mut Rng) -> String {
+    let scopes = block.scope_spans.iter().map(|scope| scope_spans(scope, rng)).collect();
     let scopes = list(scopes, rng);
-    let resource = of_resource.resource.as_ref().map(|resource| {
+    let resource = block.resource.as_ref().map(|resource| {
         let fields = attributes(&resource.attributes, rng).into_iter().collect();
         object(fields, false, rng)
     });
     let known = [
-        unless(of_resource.scope_spans.is_empty(), "scopeSpans", scopes, rng),
+        unless(block.scope_spans.is_empty(), "scopeSpans", scopes, rng),
         unless(resource.is_none(), "resource", resource.unwrap_or_else(|| "{}".into()), rng),
     ];
     object(known.into_iter().flatten().collect(), false, rng)
 }
 
 fn json(request: &ExportTraceServiceRequest, rng: &mut Rng) -> String {
-    let items = request.resource_spans.iter().map(|it| resource_spans(it, rng)).collect();
+    let items = request.resource_spans.iter().map(|block| resource_spans(block, rng)).collect();
     let items = list(items, rng);
     let field = unless(request.resource_spans.is_empty(), "resourceSpans", items, rng);
     let json = object(field.into_iter().collect(), false, rng);
@@ -270,8 +274,8 @@ proptest! {
         let cold = TestWalker::new(&config).fold_json(json.as_bytes(), &tenant);
         prop_assert_eq!(&cold, &expected, "{}", json);
         let warm = WARM.with_borrow_mut(|warm| {
-            let of_protobuf = warm.fold(&request.encode_to_vec(), &tenant);
-            prop_assert_eq!(&of_protobuf, &expected);
+            let from_protobuf = warm.fold(&request.encode_to_vec(), &tenant);
+            prop_assert_eq!(&from_protobuf, &expected);
             Ok(warm.fold_json(json.as_bytes(), &tenant))
         })?;
         prop_assert_eq!(&warm, &expected);
@@ -319,10 +323,10 @@ proptest! {
 #[test]
 fn generated_json_uses_all_variations() {
     let request = otlp::trace_request([otlp::resource_spans([], vec![otlp::span("n", 0, 7); 4])]);
-    let all: std::collections::BTreeSet<_> =
+    let variants: std::collections::BTreeSet<_> =
         (0..50).map(|seed| json(&request, &mut Rng::new(seed))).collect();
-    assert_eq!(all.len(), 50);
-    let is_there = |what: fn(&str) -> bool| all.iter().any(|json| what(json));
+    assert_eq!(variants.len(), 50);
+    let is_there = |what: fn(&str) -> bool| variants.iter().any(|json| what(json));
     assert!(is_there(|json| json.find("\"resource\"") > json.find("\"scopeSpans\"")));
     assert!(is_there(|json| json.find("\"resource\"") < json.find("\"scopeSpans\"")));
     assert!(is_there(|json| json.contains("end_time_unix_nano")));

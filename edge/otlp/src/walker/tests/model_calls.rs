@@ -45,7 +45,9 @@ impl TestEdge {
     fn accept(&mut self, spans: &[Scoped]) {
         let (series, claimed) = self.read(spans);
         self.duplicates += claimed.confirm();
-        series.into_iter().for_each(|(name, value)| *self.series.entry(name).or_default() += value);
+        for (name, value) in series {
+            *self.series.entry(name).or_default() += value;
+        }
     }
 
     fn read(&mut self, spans: &[Scoped]) -> (Vec<(String, f64)>, ClaimedCalls) {
@@ -69,14 +71,18 @@ impl TestEdge {
             let mut labels = naming.labels(&content.group);
             labels.remove("service_name");
             let labels = labels.to_string().replace("gen_ai_", "").replace('"', "");
-            let metrics = family
+            if !matches!(family, Family::Model(_) | Family::Sum(_)) {
+                continue;
+            }
+            for metric in family
                 .metrics()
                 .iter()
-                .filter(|_| matches!(family, Family::Model(_) | Family::Sum(_)));
-            for metric in metrics.filter(|of| !matches!(of, Metric::Count | Metric::Buckets)) {
+                .filter(|metric| !matches!(metric, Metric::Count | Metric::Buckets))
+            {
                 let deltas = content.windows.values();
-                let units = deltas
-                    .map(|of| if *metric == Metric::Calls { of.count.into() } else { of.sum });
+                let units = deltas.map(|delta| {
+                    if *metric == Metric::Calls { delta.count.into() } else { delta.sum }
+                });
                 let value = metric.to_float(units.sum()) / naming.units(*metric);
                 series.push((naming.metric(family, *metric) + &labels, value));
             }
@@ -85,7 +91,11 @@ impl TestEdge {
     }
 
     fn total(&self, metric: &str) -> f64 {
-        self.series.iter().filter(|(name, _)| name.starts_with(metric)).map(|of| of.1).sum()
+        self.series
+            .iter()
+            .filter(|(name, _)| name.starts_with(metric))
+            .map(|(_, value)| value)
+            .sum()
     }
 
     /// The calls, and the input, cached and output tokens.
@@ -128,7 +138,9 @@ fn succeeded(span: Span) -> Span {
 
 fn counted(requests: &[&[Scoped]]) -> TestEdge {
     let mut edge = TestEdge::new(&Config::default());
-    requests.iter().for_each(|spans| edge.accept(spans));
+    for spans in requests {
+        edge.accept(spans);
+    }
     edge
 }
 
@@ -224,7 +236,7 @@ fn different_calls_stay_apart() {
     };
     let in_trace =
         |trace: u8, span| Span { trace_id: vec![trace; 16], span_id: vec![trace; 8], ..span };
-    for (what, one, other) in [
+    for (what, first, second) in [
         ("one library", ("a", usual()), ("a", usual())),
         ("response ids", ("a", call("g.response.id=1")), ("b", call("g.response.id=2"))),
         ("input", ("a", usual()), ("b", succeeded(call("u.input_tokens=6")))),
@@ -243,7 +255,7 @@ fn different_calls_stay_apart() {
             ("b", in_trace(2, failed(call("g.system=other")))),
         ),
     ] {
-        assert_eq!(counted(&[&[one, other]]).total("model_calls"), 2.0, "{what}");
+        assert_eq!(counted(&[&[first, second]]).total("model_calls"), 2.0, "{what}");
     }
     let mut edge = counted(&[&[("a", usual())]]);
     edge.tenant = Tenant::new("other").unwrap();
@@ -308,7 +320,7 @@ fn tokens_keep_their_model_when_a_dimension_overflows() {
             format!("g.request.model=m{} u.input_tokens=1 customer=c{}", number % 19, number / 19);
         ("a", described(&attributes))
     });
-    edge.accept(&Vec::from_iter(spans));
+    edge.accept(&spans.collect::<Vec<_>>());
     assert_eq!(edge.totals(), [500.0, 500.0, 0.0, 0.0]);
     assert!(edge.series.len() < 150, "{}", edge.series.len());
     assert!(edge.series.keys().all(|name| name.contains("request_model=m")), "{:?}", edge.lines());
@@ -319,7 +331,7 @@ fn a_busy_tenant_does_not_displace_the_calls_of_another() {
     let mut edge = counted(&[&[("a", call("g.response.id=quiet"))]]);
     let quiet = std::mem::replace(&mut edge.tenant, Tenant::new("busy").unwrap());
     let large = |number| ("a", call(&format!("g.response.id={number} g.system={:x<1000}", "")));
-    edge.accept(&Vec::from_iter((0..12_000).map(large)));
+    edge.accept(&(0..12_000).map(large).collect::<Vec<_>>());
     assert!((15 << 20..=16 << 20).contains(&edge.recent.bytes()), "{}", edge.recent.bytes());
     edge.tenant = quiet;
     edge.accept(&[("b", call("g.response.id=quiet"))]);
@@ -349,8 +361,8 @@ fn spans_of(calls: &[(u64, u64)]) -> Vec<Scoped> {
 
 #[test]
 fn thousands_of_equal_calls_at_once_count_exactly() {
-    let calls = Vec::from_iter((0..3_000).map(|number| (number % 50, 1000 + number / 100)));
-    let edge = counted(&Vec::from_iter(spans_of(&calls).chunks(512)));
+    let calls: Vec<_> = (0..3_000).map(|number| (number % 50, 1000 + number / 100)).collect();
+    let edge = counted(&spans_of(&calls).chunks(512).collect::<Vec<_>>());
     assert_eq!((edge.totals(), edge.duplicates), ([3_000.0, 15_000.0, 0.0, 0.0], 6_000));
 }
 
@@ -377,7 +389,9 @@ proptest! {
             drop(earlier);
         }
         drop(in_flight);
-        retries.into_iter().for_each(|request| edge.accept(request));
+        for request in retries {
+            edge.accept(request);
+        }
         let count = calls.len() as f64;
         prop_assert_eq!(edge.totals(), [count, 5.0 * count, 0.0, 0.0]);
     }

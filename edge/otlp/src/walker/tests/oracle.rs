@@ -142,19 +142,20 @@ pub(crate) fn expected(
             folded.clamped += u64::from(span.start_time_unix_nano > end_ns);
             let weight = u64::from(weight(span, resource, &group.service, config).0);
             let has_parent = span.parent_span_id.len() == 8 && span.parent_span_id != [0; 8];
-            let of_call = if config.dependencies { call(&group, span, has_parent) } else { None };
+            let call_group =
+                if config.dependencies { call(&group, span, has_parent) } else { None };
             if has_parent && ![SpanKind::Server, SpanKind::Consumer].contains(&group.kind) {
                 group.dimensions.set("span_nested", "true");
             }
             let derived = derived(&group, span, resource, config);
-            for (group, value) in derived.into_iter().chain(of_call).chain([(group, None)]) {
+            for (group, value) in derived.into_iter().chain(call_group).chain([(group, None)]) {
                 let layout_content = folded.content.tenant(tenant).layout(layout.id(), layout);
                 let windows = BTreeMap::new();
-                let of_group = layout_content
+                let group_content = layout_content
                     .groups
                     .entry(group.id(tenant))
                     .or_insert_with(|| GroupContent { group, windows });
-                let delta = of_group.windows.entry(layout.window(end_ns)).or_default();
+                let delta = group_content.windows.entry(layout.window(end_ns)).or_default();
                 if let Some(value) = value {
                     delta.count += weight;
                     delta.spans += 1;
@@ -251,8 +252,8 @@ fn derived(
 fn call(group: &Group, span: &Span, has_parent: bool) -> Option<(Group, Option<u128>)> {
     let mut keys = KeyList::default();
     let peer_keys = PeerKeys::new(&mut keys, |_| true);
-    let values =
-        Vec::from_iter(keys.names.iter().map(|name| find(&span.attributes, name).cloned()));
+    let values: Vec<_> =
+        keys.names.iter().map(|name| find(&span.attributes, name).cloned()).collect();
     let unnamed = (PeerKind::Host, format!("{}/{}", group.service, group.span_name));
     let (kind, peer) = peer_keys.peer(&values).unwrap_or(unnamed);
     match (group.kind, kind) {

@@ -38,8 +38,7 @@ fn a_resource_gets_what_it_lacks_from_the_pod_that_it_names_or_else_from_the_sen
     ] {
         let mut request = request(vec![span("a", NOW - 1, NOW)]);
         let resource = request.resource_spans[0].resource.as_mut().unwrap();
-        let text = |(key, text): (&str, &str)| otlp::text(key, text);
-        resource.attributes.extend(own.map(text));
+        resource.attributes.extend(own.map(|(key, text)| otlp::text(key, text)));
         let bytes = request.encode_to_vec();
         // The same bytes from another sender must not find the first one's pod in the cache.
         for _ in 0..2 {

@@ -16,8 +16,10 @@ use crate::ServiceNames;
 use crate::walker::{Config, Tenant};
 
 fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
-    let text = |(key, value): &(&str, &str)| otlp::text(key, value);
-    Span { attributes: attributes.iter().map(text).collect(), ..span(name, NOW - 1, NOW) }
+    Span {
+        attributes: attributes.iter().map(|(key, value)| otlp::text(key, value)).collect(),
+        ..span(name, NOW - 1, NOW)
+    }
 }
 
 fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64)]) {
@@ -177,12 +179,14 @@ fn label_sets(walker: &mut TestWalker, spans: Vec<Span>) -> Vec<String> {
     let folded = walker.fold(&request(spans).encode_to_vec(), &Tenant::default()).unwrap();
     let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
     let groups = layouts.flat_map(|layout| layout.groups.values()).map(|content| &content.group);
-    let text = |group| {
-        let mut labels = Naming::default().labels(group);
-        labels.retain(|name| !name.starts_with('s') || name == "span_name");
-        labels.to_string()
-    };
-    let mut found = Vec::from_iter(groups.filter(|group| group.family == Family::Spans).map(text));
+    let mut found: Vec<_> = groups
+        .filter(|group| group.family == Family::Spans)
+        .map(|group| {
+            let mut labels = Naming::default().labels(group);
+            labels.retain(|name| !name.starts_with('s') || name == "span_name");
+            labels.to_string()
+        })
+        .collect();
     found.sort();
     found
 }
@@ -199,15 +203,15 @@ fn dimensions_can_have_defaults_and_globs_and_fields_can_be_excluded() {
         TestWalker::new(&Config { rules, dimensions: vec!["tier".into()], ..Config::default() });
     let first =
         || with("a", &[("http.route", "/"), ("http.request.method", "GET"), ("tier", "gold")]);
-    let of_first = r#"{http_route="/",tier="gold"}"#;
-    assert_eq!(label_sets(&mut walker, vec![first()]), [of_first]);
+    let first_labels = r#"{http_route="/",tier="gold"}"#;
+    assert_eq!(label_sets(&mut walker, vec![first()]), [first_labels]);
     let second = with("b", &[("http.method", "PUT"), ("db.operation.name", "SELECT")]);
-    let of_second = r#"{db_operation_name="SELECT",http_method="PUT",tier="free"}"#;
-    assert_eq!(label_sets(&mut walker, vec![first(), second]), [of_second, of_first]);
+    let second_labels = r#"{db_operation_name="SELECT",http_method="PUT",tier="free"}"#;
+    assert_eq!(label_sets(&mut walker, vec![first(), second]), [second_labels, first_labels]);
 
     // Too many keys in one request cost the next request none of its own.
-    let keys = Vec::from_iter((0..300).map(|number| format!("http.a{number}")));
-    let hostile = with("c", &Vec::from_iter(keys.iter().map(|key| (key.as_str(), "x"))));
+    let keys: Vec<_> = (0..300).map(|number| format!("http.a{number}")).collect();
+    let hostile = with("c", &keys.iter().map(|key| (key.as_str(), "x")).collect::<Vec<_>>());
     assert_eq!(label_sets(&mut walker, vec![hostile])[0].matches('=').count(), MAX_DIMENSIONS);
-    assert_eq!(label_sets(&mut walker, vec![first()]), [of_first]);
+    assert_eq!(label_sets(&mut walker, vec![first()]), [first_labels]);
 }

@@ -19,8 +19,17 @@ pub(super) struct CurrentWindow {
     at: u32,
 }
 
+/// What a span has added to its own group. Its derived groups and its instance get the same.
+#[derive(Clone, Copy)]
+pub(super) struct CountedSpan {
+    /// The index of the span's window in the request's deltas.
+    window: u32,
+    pub(super) duration: Observation,
+}
+
 impl Walk<'_> {
-    /// Gives a span without a threshold the weight that its decoded attributes state.
+    /// Gives a span without a valid sampling threshold the weight from its sampling rate attribute,
+    /// if it has one.
     pub(super) fn with_rate(&mut self, measured: Measured) -> Measured {
         let threshold = self.limited(measured.weight);
         if matches!(threshold, Some(Ok(_))) {
@@ -60,9 +69,9 @@ impl Walk<'_> {
         let derived = group.derived();
         let instance = group.instance;
         let counted = self.count_duration(known, measured, group.weight, &ids)?;
-        derived.into_iter().try_for_each(|at| {
-            self.count_derived(self.cache.known.derived[at], counted, &measured, &ids)
-        })?;
+        for at in derived {
+            self.count_derived(self.cache.known.derived[at], counted, &measured, &ids)?;
+        }
         instance.map_or(Ok(()), |key| self.count_instance(resource, key, counted))
     }
 
@@ -71,7 +80,7 @@ impl Walk<'_> {
         &mut self,
         resource: u32,
         key: InstanceKey,
-        (window, duration): (u32, Observation),
+        CountedSpan { window, duration }: CountedSpan,
     ) -> Result<(), Broken> {
         let known = match self.instances[key.index()] {
             Some((last, known)) if last == resource => known,
@@ -80,7 +89,7 @@ impl Walk<'_> {
         self.observe(known, window, duration).map(drop)
     }
 
-    /// Counts a span in its own group. Returns its window, and what was counted.
+    /// Counts a span in its own group.
     #[inline(always)]
     pub(super) fn count_duration(
         &mut self,
@@ -88,7 +97,7 @@ impl Walk<'_> {
         Measured { start_ns, end_ns, weight, .. }: Measured,
         usual_weight: Weight,
         ids: impl FnOnce() -> Option<SpanIds>,
-    ) -> Result<(u32, Observation), Broken> {
+    ) -> Result<CountedSpan, Broken> {
         // An end before the start means that the clock was set back. The span is counted with a
         // duration of zero.
         let duration_ns = end_ns.saturating_sub(start_ns);
@@ -102,18 +111,18 @@ impl Walk<'_> {
         let window = self.window(end_ns);
         let cell = self.observe(known, window, duration)?;
         self.slowest.see(cell, duration_ns, end_ns, ids);
-        Ok((window, duration))
+        Ok(CountedSpan { window, duration })
     }
 
     #[inline(always)]
     pub(super) fn count_derived(
         &mut self,
         Derived { known, contribution }: Derived,
-        (window, duration): (u32, Observation),
+        CountedSpan { window, duration }: CountedSpan,
         measured: &Measured,
         ids: impl FnOnce() -> Option<SpanIds>,
     ) -> Result<(), Broken> {
-        let of_value = |value| Observation { bucket: None, value, ..duration };
+        let with_value = |value| Observation { bucket: None, value, ..duration };
         let (observation, call) = match contribution {
             Contribution::Duration => (duration, None),
             Contribution::Attribute(key) => {
@@ -121,11 +130,11 @@ impl Walk<'_> {
                 // An invalid value adds zero. So its group has a cell, which counts towards the
                 // limits of the request.
                 self.walked.invalid_numbers += u64::from(value.is_none());
-                (of_value(value.unwrap_or_default().0), None)
+                (with_value(value.unwrap_or_default().0), None)
             }
             Contribution::OutboundCall => (duration, ids()),
             Contribution::InboundCall => {
-                (of_value(0), ids().map(|ids| SpanIds { span: measured.parent, ..ids }))
+                (with_value(0), ids().map(|ids| SpanIds { span: measured.parent, ..ids }))
             }
         };
         let cell = self.observe(known, window, observation)?;
@@ -176,8 +185,8 @@ impl Walk<'_> {
             return Err(Broken::TooManyBytes);
         }
         group.request = self.cache.request;
-        let unknown = (GroupIndex(u32::MAX), GroupNumber(u32::MAX));
-        group.cell = partial.add_cell(unknown.0, unknown.1, window, span);
+        // The group's index and number are filled in when the walk finishes.
+        group.cell = partial.add_cell(GroupIndex(u32::MAX), GroupNumber(u32::MAX), window, span);
         self.group_of_cell.push(known);
         self.slowest.add_cell();
         Ok(group.cell)

@@ -11,11 +11,12 @@ use crate::exception::{ExceptionType, exception_types};
 use crate::walker::Broken;
 use crate::walker::cache::WalkerCache;
 use crate::walker::found_values::FoundValues;
-use crate::walker::grouping::{Grouping, SpanFields};
+use crate::walker::grouping::Grouping;
 use crate::walker::known::SignatureEntry;
 use crate::walker::padded::{PaddedBytes, WINDOW_BYTES};
 use crate::walker::pending::{MAX_PENDING, Measured, PendingSpan};
 use crate::walker::signature::Signature;
+use crate::walker::slow_path::SpanFields;
 use crate::walker::span::{self, RawSpan};
 
 /// The maximum size in bytes of a span that is copied because too few bytes follow it. Larger ones

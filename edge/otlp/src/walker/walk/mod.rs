@@ -55,7 +55,7 @@ pub(super) struct Walk<'a> {
     windows: HashMap<WindowEnd, u32>,
     /// The cells of groups that have several, by cached group, window and weight.
     cells: HashMap<(u32, u32, Weight), u32>,
-    /// The cached group of each cell.
+    /// The index in the walker's cache of each cell's group.
     group_of_cell: Vec<u32>,
     /// The decoded attributes of the span that is being counted, if it has numeric ones.
     values: Vec<Option<AnyValue>>,
@@ -142,7 +142,8 @@ impl Walk<'_> {
             if let Some(pod) =
                 pods.and_then(|find| self.grouping.pod_of(resources.get(resource), find))
             {
-                let class_of = |of: &Resource| self.grouping.class_of(self.tenant_at, of);
+                let class_of =
+                    |resource: &Resource| self.grouping.class_of(self.tenant_at, resource);
                 resource = resources.with_pod(resource, &pod, &self.grouping.names, class_of);
             }
             let stated = self.grouping.stated_weight(resources.get(resource));
@@ -213,8 +214,13 @@ impl Walk<'_> {
             &self.grouping.resource_keys,
             |_| true,
         )?;
-        let class_of = |of: &Resource| self.grouping.class_of(self.tenant_at, of);
-        Ok(self.cache.resources.add(self.tenant_at, bytes, Resource::of(&values), class_of))
+        let class_of = |resource: &Resource| self.grouping.class_of(self.tenant_at, resource);
+        Ok(self.cache.resources.add(
+            self.tenant_at,
+            bytes,
+            Resource::from_values(&values),
+            class_of,
+        ))
     }
 
     /// Whether a span with this end time is accepted. Updates the counters of accepted and dropped

@@ -7,13 +7,13 @@ use tributary_model::{Family, Group, Weight};
 use super::Walk;
 use crate::fields::values;
 use crate::walker::Broken;
-use crate::walker::models::{ModelSpan, SpanOrigin};
+use crate::walker::models::{GroupObservation, ModelSpan, SpanOrigin};
 use crate::walker::slow_path::SpanView;
 
 const SCOPE_SPANS_SCOPE: u32 = 1;
 const SCOPE_NAME: u32 = 1;
-/// Collected spans are counted when they have so many bytes. Only the spans of one call that are
-/// counted together can complete each other's labels.
+/// The size in bytes at which the collected model spans are counted. Only the spans of one call
+/// that are counted together can complete each other's labels.
 const MAX_COLLECTED_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
@@ -22,27 +22,30 @@ pub(super) struct ModelSpans<'a> {
     pub(super) resource: u32,
     /// The position of the scope's block that is being read.
     pub(super) block: Range<usize>,
-    /// The name of a scope, with the start of its block. Finding it takes a pass over that.
+    /// The cached name of the last scope, after the start of its block. Finding the name takes a
+    /// pass over the block.
     scope: Option<(usize, &'a [u8])>,
     collected: Vec<ModelSpan>,
     collected_bytes: usize,
 }
 
 impl<'a> Walk<'a> {
-    /// Collects a span of the current block if it describes a model call. `counted` is its group in
-    /// the span metrics, with its weight.
+    /// Collects a span of the current block if it describes a model call. `group` is its group in
+    /// the span metrics.
     pub(super) fn collect_model_span(
         &mut self,
-        span: (&[u8], &SpanView<'_>),
+        bytes: &[u8],
+        span: &SpanView<'_>,
         resource: u32,
-        counted: (Group, Weight),
+        group: Group,
+        weight: Weight,
     ) -> Result<(), Broken> {
         let Some(reader) = &self.grouping.models else { return Ok(()) };
         let scope = self.scope_name();
         let resources = &self.cache.resources;
         let resource_hash = resources.hash_of(self.models.resource);
         let origin = SpanOrigin { resource: resources.get(resource), resource_hash, scope };
-        match reader.read(span, &origin, counted, &mut self.walked.invalid_numbers) {
+        match reader.read(bytes, span, &origin, group, weight, &mut self.walked.invalid_numbers) {
             Ok(Some(span)) => {
                 self.models.collected_bytes += size_of_val(&span) + span.call.text_bytes();
                 self.models.collected.push(span);
@@ -69,10 +72,13 @@ impl<'a> Walk<'a> {
                 external: self.config.external.clone(),
                 ..Group::default()
             };
-            for (family, dimensions, observation) in addition.observations(&self.config.layout) {
-                let is_replaced =
-                    |name: &String| self.config.sums.iter().any(|of| of.name == *name);
-                if matches!(&family, Family::Sum(name) if is_replaced(name)) {
+            for GroupObservation { family, dimensions, observation } in
+                addition.observations(&self.config.layout)
+            {
+                // A tenant's own sum replaces the token metric with its name.
+                if let Family::Sum(name) = &family
+                    && self.config.sums.iter().any(|sum| sum.name == *name)
+                {
                     continue;
                 }
                 group.family = family;
@@ -87,11 +93,12 @@ impl<'a> Walk<'a> {
     fn scope_name(&mut self) -> &'a [u8] {
         let ModelSpans { block, scope, .. } = &mut self.models;
         scope.take_if(|(start, _)| *start != block.start);
-        let find = || {
-            let scopes = values(&self.bytes[block.clone()], SCOPE_SPANS_SCOPE);
-            let name = scopes.flat_map(|scope| values(scope, SCOPE_NAME)).last();
-            (block.start, name.unwrap_or_default())
-        };
-        scope.get_or_insert_with(find).1
+        scope
+            .get_or_insert_with(|| {
+                let scopes = values(&self.bytes[block.clone()], SCOPE_SPANS_SCOPE);
+                let name = scopes.flat_map(|scope| values(scope, SCOPE_NAME)).last();
+                (block.start, name.unwrap_or_default())
+            })
+            .1
     }
 }

@@ -14,7 +14,7 @@ use crate::walker::signature::READ_BEHIND;
 /// Marks the number of a signature that is made from an encoded group instead of a span's fields.
 const DECODED: u64 = 1 << 63;
 /// Marks the number of a signature that is made from a resource and an [`InstanceKey`].
-const OF_INSTANCE: u64 = 1 << 62;
+const INSTANCE_MARK: u64 = 1 << 62;
 /// The size in bytes of the parts into which an encoded group is split for its signature.
 const ENCODED_PART_BYTES: usize = 32 << 10;
 
@@ -50,11 +50,13 @@ impl Walk<'_> {
             self.cache.known.get_mut(known).is_left_out = true;
             return known;
         };
-        let derived = derived.into_iter().map(|(group, contribution)| Derived {
-            known: self.known_of(&group, false, has_template),
-            contribution,
-        });
-        let derived = Vec::from_iter(derived);
+        let derived: Vec<_> = derived
+            .into_iter()
+            .map(|(group, contribution)| Derived {
+                known: self.known_of(&group, false, has_template),
+                contribution,
+            })
+            .collect();
         let encoded = encode(&group);
         let known = self.cache.known.add(
             hash,
@@ -109,7 +111,7 @@ impl Walk<'_> {
     /// Finds or adds the cached group of a resource's instance.
     #[inline(never)]
     pub(super) fn known_instance(&mut self, resource: u32, key: InstanceKey) -> u32 {
-        self.signature.begin(OF_INSTANCE | u64::from(resource) << 8 | key.index() as u64, 0);
+        self.signature.begin(INSTANCE_MARK | u64::from(resource) << 8 | key.index() as u64, 0);
         self.signature.end();
         let signature = self.signature.blocks();
         let hash = self.cache.known.hash(signature);
@@ -135,13 +137,16 @@ impl Walk<'_> {
         let Walk { mut walked, cache, new_groups, group_of_cell, tenant, slowest, .. } = self;
         walked.exemplars = slowest.finish();
         if !new_groups.is_empty() {
-            let wanted = new_groups.iter().map(|group| WantedGroup {
-                id: group.id,
-                encoded: &group.encoded,
-                spans: walked.partial.cells[cache.known.get(group.known).cell as usize].spans,
-                has_template: group.has_template,
-            });
-            groups.intern(tenant, Vec::from_iter(wanted).into_iter(), |at, interned| {
+            let wanted: Vec<_> = new_groups
+                .iter()
+                .map(|group| WantedGroup {
+                    id: group.id,
+                    encoded: &group.encoded,
+                    spans: walked.partial.cells[cache.known.get(group.known).cell as usize].spans,
+                    has_template: group.has_template,
+                })
+                .collect();
+            groups.intern(tenant, wanted.into_iter(), |at, interned| {
                 cache.known.get_mut(new_groups[at].known).interned = interned;
             });
         }
@@ -151,7 +156,7 @@ impl Walk<'_> {
             cache.known.get(group.known).interned.overflowed
                 && Family::from_encoded(&group.encoded) == Some(Family::Spans)
         });
-        let overflowing = BTreeSet::from_iter(overflowing.map(|group| group.known));
+        let overflowing: BTreeSet<_> = overflowing.map(|group| group.known).collect();
         let Walked { partial, overflowed, original_names, .. } = &mut walked;
         for (at, known) in group_of_cell.into_iter().enumerate() {
             let interned = cache.known.get(known).interned;
@@ -169,12 +174,9 @@ impl Walk<'_> {
         for NewGroup { known, hash, .. } in new_groups {
             // The group may get its own entry next time, when there is capacity.
             let has_overflowed = |known| cache.known.get(known).interned.overflowed;
+            let mut derived = cache.known.get(known).derived();
             if has_overflowed(known)
-                || cache
-                    .known
-                    .get(known)
-                    .derived()
-                    .any(|at| has_overflowed(cache.known.derived[at].known))
+                || derived.any(|at| has_overflowed(cache.known.derived[at].known))
             {
                 cache.known.forget(known, hash);
             }

@@ -1,4 +1,5 @@
-//! Counts a span that the fast path cannot read, or that may be a model call, by decoding its fields and attributes.
+//! Counts a span that the fast path cannot read, or that may be a model call, by decoding its
+//! fields and attributes.
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
@@ -11,7 +12,7 @@ use crate::walker::known::Derived;
 use crate::walker::pending::Measured;
 use crate::walker::slow_path::{self, MAX_ATTRIBUTE_BYTES, SpanView};
 
-/// The most spans of a request on this path that get into the sample of names.
+/// The maximum number of a request's slow-path spans that get into the sample of span names.
 const MAX_ORIGINAL_NAMES: usize = 4096;
 
 impl Walk<'_> {
@@ -51,7 +52,7 @@ impl Walk<'_> {
         }
         let groups =
             self.grouping.groups(self.cache.resources.get(resource), span.fields(), &values);
-        self.count_in(groups, resource, (bytes, &span), values)
+        self.count_in(groups, resource, bytes, &span, values)
     }
 
     /// Counts a span of which all groups and attributes were decoded.
@@ -59,7 +60,8 @@ impl Walk<'_> {
         &mut self,
         groups: Option<SpanGroups>,
         resource: u32,
-        (bytes, span): (&[u8], &SpanView<'_>),
+        bytes: &[u8],
+        span: &SpanView<'_>,
         values: Vec<Option<AnyValue>>,
     ) -> Result<(), Broken> {
         let Some(SpanGroups {
@@ -86,22 +88,19 @@ impl Walk<'_> {
             span.parent,
             span.trace_state,
         ));
-        let (window, duration) = self.count_duration(known, measured, weight, || span.ids)?;
+        let counted = self.count_duration(known, measured, weight, || span.ids)?;
         for (group, contribution) in derived {
             let known = self.known_of(&group, false, has_template);
-            self.count_derived(
-                Derived { known, contribution },
-                (window, duration),
-                &measured,
-                || span.ids,
-            )?;
+            self.count_derived(Derived { known, contribution }, counted, &measured, || span.ids)?;
         }
-        instance.map_or(Ok(()), |key| self.count_instance(resource, key, (window, duration)))?;
+        if let Some(key) = instance {
+            self.count_instance(resource, key, counted)?;
+        }
         let is_marker = |(key, value): (usize, &Option<AnyValue>)| {
             value.is_some() && self.grouping.model_markers.has(key)
         };
         if self.values.iter().enumerate().any(is_marker) {
-            self.collect_model_span((bytes, span), resource, (group, duration.weight))?;
+            self.collect_model_span(bytes, span, resource, group, counted.duration.weight)?;
         }
         Ok(())
     }
