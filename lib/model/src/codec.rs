@@ -30,7 +30,7 @@ impl Writer {
         Writer::default()
     }
 
-    /// Appends to `bytes`, reusing its capacity.
+    /// Returns a writer that appends to `bytes`, reusing their capacity.
     pub fn onto(bytes: Vec<u8>) -> Self {
         Writer(bytes)
     }
@@ -247,7 +247,7 @@ impl<'a> Reader<'a> {
         self.0.len()
     }
 
-    /// The unread bytes, which stay unread.
+    /// Returns the unread bytes without consuming them.
     pub fn rest(&self) -> &'a [u8] {
         self.0
     }

@@ -13,7 +13,8 @@ use crate::tenant::Tenant;
 const MAX_TENANTS: usize = 1000;
 const MAX_LABELS: usize = 16;
 const MAX_LABEL_BYTES: usize = 255;
-/// With less, the watermarks of an idle edge would be delayed.
+/// The lowest `max_rate` of a scope, in bytes per second. With less, the watermarks of an idle edge
+/// would be delayed.
 const MIN_RATE: u64 = 256 << 10;
 /// The metrics that only cores have. The cluster's own alerts trust them for all nodes.
 const CORE_METRICS: [&str; 13] = [
@@ -34,7 +35,7 @@ const CORE_METRICS: [&str; 13] = [
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeScope {
-    /// `None` stands for all tenants.
+    /// The tenants for which the edge may send data. `None` stands for all tenants.
     pub tenants: Option<BTreeSet<Tenant>>,
     /// The external labels that all data of the edge must have.
     pub labels: BTreeMap<String, String>,
@@ -61,13 +62,14 @@ impl Default for EdgeScope {
 impl EdgeScope {
     pub const REGION: &str = "region";
 
-    /// The tenant `system` is in no scope. An edge may only write its own metrics there.
+    /// Whether the scope includes a tenant. The tenant `system` is in no scope: an edge may only
+    /// write its own metrics there.
     pub fn has_tenant(&self, tenant: &str) -> bool {
         let is_system = Tenant::system().as_str() == tenant;
         !is_system && self.tenants.as_ref().is_none_or(|tenants| tenants.contains(tenant))
     }
 
-    /// The error says what is wrong with a scope that an operator has given.
+    /// Validates a scope that an operator has given. The error says what is wrong with it.
     pub fn check(&self) -> Result<(), String> {
         let tenants = || self.tenants.iter().flatten();
         if tenants().any(Tenant::is_system) {
@@ -120,11 +122,12 @@ impl RowCheck<'_> {
         }
         let Ok(labels) = Labels::decode(&mut Reader::new(encoded)) else { return false };
         // Metadata has no external labels.
-        let is_metadata = Metadata::of(&labels).is_some_and(|of| of.labels() == labels);
+        let is_metadata = Metadata::of(&labels).is_some_and(|metadata| metadata.labels() == labels);
         // An own metric about another tenant would raise the operator's alerts for that one.
         let is_about_scope = !tenant.is_system()
             || labels.get("tenant").is_none_or(|about| {
-                self.scope.has_tenant(about) || Tenant::new(about).is_ok_and(|of| of.is_built_in())
+                self.scope.has_tenant(about)
+                    || Tenant::new(about).is_ok_and(|tenant| tenant.is_built_in())
             });
         (is_metadata && self.scope.has_tenant(tenant.as_str()))
             || (self.is_own(tenant, &labels) && is_about_scope)
@@ -135,15 +138,15 @@ impl RowCheck<'_> {
         let label = |name| labels.get(name).unwrap_or_default();
         let is_metadata = label(METRIC_NAME) == Metadata::SERIES;
         let metric = label(if is_metadata { Metadata::METRIC } else { METRIC_NAME });
-        let is_of_edges =
+        let is_edge_metric =
             (metric == "up" || metric.starts_with("tributary_") || metric.starts_with("process_"))
                 && !CORE_METRICS.iter().any(|prefix| metric.starts_with(prefix));
         if !tenant.is_system() {
-            let is_of_node = is_metadata || label("job").starts_with("tributary");
-            return self.is_on_loopback && tenant.is_built_in() && is_of_edges && is_of_node;
+            let is_from_node = is_metadata || label("job").starts_with("tributary");
+            return self.is_on_loopback && tenant.is_built_in() && is_edge_metric && is_from_node;
         }
         let host = label("instance").rsplit_once(':').map(|(host, _)| host);
-        is_of_edges && (is_metadata || (label("role") == "edge" && host == Some(self.edge)))
+        is_edge_metric && (is_metadata || (label("role") == "edge" && host == Some(self.edge)))
     }
 }
 
@@ -180,17 +183,20 @@ pub fn is_external_label(name: &str) -> bool {
     has_letters && begins_well && !name.starts_with("__") && name != "le"
 }
 
-/// The tenants and the labels, as in `shop, pay; region=eu`.
+/// Writes the tenants and the labels, as in `shop, pay; region=eu`.
 impl fmt::Display for EdgeScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.tenants {
             None => f.write_str("all tenants")?,
             Some(tenants) if tenants.is_empty() => f.write_str("no tenants")?,
             Some(tenants) => {
-                f.write_str(&Vec::from_iter(tenants.iter().map(Tenant::as_str)).join(", "))?;
+                f.write_str(&tenants.iter().map(Tenant::as_str).collect::<Vec<_>>().join(", "))?;
             }
         }
-        self.labels.iter().try_for_each(|(name, value)| write!(f, "; {name}={value}"))
+        for (name, value) in &self.labels {
+            write!(f, "; {name}={value}")?;
+        }
+        Ok(())
     }
 }
 

@@ -12,18 +12,19 @@ use crate::tenant::Tenant;
 
 /// The most labels that are listed for one kind of series.
 const MAX_LABELS: usize = 32;
-/// The size of the values of one label, in bytes. Only the services may fill the whole feed.
+/// The maximum size of the values of one label, in bytes. Only the services may fill the whole
+/// feed.
 const MAX_LABEL_BYTES: usize = 4 << 10;
 /// What a tenant takes in the encoding besides its name and its labels, in bytes.
 const TENANT_BYTES: usize = 5;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Feed {
-    /// How far the edge's watermark is behind the clock at most while all is well: its window and
-    /// its grace period. `None` if the edge has not reported a feed.
+    /// The most by which a healthy edge's watermark lags behind the clock: its window plus its
+    /// grace period. `None` if the edge has not reported a feed.
     pub max_lag_ms: Option<u32>,
     tenants: BTreeMap<Tenant, TenantFeed>,
-    /// What the edge may send for any tenant.
+    /// The series that the edge may send for any tenant, beside those that `tenants` lists.
     others: TenantFeed,
     /// Whether the cores drop what the edge sends for a tenant that is not listed. It is not encoded.
     is_confined: bool,
@@ -46,12 +47,13 @@ struct TenantFeed([Option<Arc<LabelValues>>; 2]);
 pub struct LabelValues(BTreeMap<String, BTreeSet<String>>);
 
 impl Feed {
-    /// The size of an encoded feed, in bytes. That is some 2,000 services.
+    /// The maximum size of an encoded feed, in bytes. That is enough for about 2,000 services.
     pub const MAX_BYTES: usize = 48 << 10;
     /// The label under which the services of spans are listed, whatever their label is called.
     pub const SERVICE: &str = "service_name";
 
-    /// What is assumed of an edge that reports no feed, as those of release 0.1.0.
+    /// Returns the feed that is assumed for an edge that reports none, such as one of release
+    /// 0.1.0.
     pub fn unreported(region: &str) -> Self {
         let region = (!region.is_empty()).then_some(("region", region));
         let spans = LabelValues::from_series(region.as_slice());
@@ -88,13 +90,16 @@ impl Feed {
         // The rest is for the lag, the number of tenants, and the kinds of series in `others`.
         let mut bytes = tenants.sum::<usize>() + 4 * TENANT_BYTES;
         if bytes > Self::MAX_BYTES / 2 {
-            std::mem::take(&mut self.tenants).values().for_each(|series| self.others.merge(series));
+            for series in std::mem::take(&mut self.tenants).values() {
+                self.others.merge(series);
+            }
             bytes = 4 * TENANT_BYTES;
         }
         let tenants = self.tenants.values_mut().chain([&mut self.others]);
-        let mut all = Vec::from_iter(tenants.flat_map(|series| series.0.iter_mut().flatten()));
+        let mut label_values: Vec<_> =
+            tenants.flat_map(|series| series.0.iter_mut().flatten()).collect();
         let mut labels = Vec::new();
-        for (index, series) in all.iter().enumerate() {
+        for (index, series) in label_values.iter().enumerate() {
             for (name, values) in &series.0 {
                 labels.push((label_bytes(name, values), index, name.clone()));
             }
@@ -103,7 +108,7 @@ impl Feed {
         for (label_bytes, index, name) in labels {
             bytes += label_bytes;
             if bytes > Self::MAX_BYTES {
-                Arc::make_mut(all[index]).0.remove(&name);
+                Arc::make_mut(label_values[index]).0.remove(&name);
             }
         }
     }
@@ -210,7 +215,9 @@ impl TenantFeed {
             for (name, values) in series.iter().flat_map(|series| &series.0) {
                 w.str(name);
                 w.varint_u64(values.len() as u64);
-                values.iter().for_each(|value| w.str(value));
+                for value in values {
+                    w.str(value);
+                }
             }
         }
     }
@@ -235,12 +242,12 @@ impl TenantFeed {
 }
 
 impl LabelValues {
-    /// `None` if the label may have any value.
+    /// Returns the values that a label has in these series, or `None` if it may have any value.
     pub fn get(&self, label: &str) -> Option<&BTreeSet<String>> {
         self.0.get(label)
     }
 
-    /// The first series decides which labels are listed.
+    /// Starts a set with its first series, which decides which labels are listed.
     fn from_series(labels: &[(&str, &str)]) -> Self {
         let names = labels.iter().take(MAX_LABELS).map(|(name, _)| (*name).to_owned());
         let mut values = LabelValues(names.map(|name| (name, BTreeSet::new())).collect());
@@ -329,7 +336,7 @@ mod tests {
         fn feed_covers_all_series_of_its_reports_within_its_size(
             reports in vec(vec((0..20usize, btree_map("[a-e]", "[a-z]{1,2}|x{900}[a-z]", 0..5)), 0..60), 1..4),
         ) {
-            let pairs = |labels| Vec::from_iter(pairs_of(labels));
+            let pairs = |labels| pairs_of(labels).collect::<Vec<_>>();
             let mut stored = Feed::default();
             for series in &reports {
                 let mut report = Feed::default();

@@ -13,7 +13,7 @@ pub struct HaLabels {
     pub replica_label: String,
 }
 
-/// The labels that Mimir reads.
+/// The defaults are the labels that Mimir reads.
 impl Default for HaLabels {
     fn default() -> Self {
         HaLabels { cluster_label: "cluster".into(), replica_label: "__replica__".into() }

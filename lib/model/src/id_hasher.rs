@@ -12,7 +12,8 @@ pub(crate) struct IdHasher {
 }
 
 impl IdHasher {
-    /// `version` is the first byte that is hashed. It tells groups from series.
+    /// Creates a hasher for one tenant. `version` is the first byte that is hashed, and tells
+    /// groups from series.
     pub(crate) fn new(version: u8, tenant: &Tenant) -> Self {
         let mut w = Writer::new();
         w.u8(version);

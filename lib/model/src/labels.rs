@@ -26,8 +26,8 @@ pub struct Labels {
     len: usize,
 }
 
-/// A length is written in ASCII characters of six bits each, the lowest first. This bit says that
-/// another one follows.
+/// The bit in a character of an encoded length that says that another character follows. A length
+/// is written in ASCII characters of six bits each, the lowest first.
 const HAS_MORE: usize = 64;
 
 impl Labels {
@@ -103,7 +103,11 @@ impl Labels {
     /// Keeps the labels whose names pass `keep`.
     pub fn retain(&mut self, mut keep: impl FnMut(&str) -> bool) {
         let mut kept = Labels::default();
-        self.iter().filter(|(name, _)| keep(name)).for_each(|(name, value)| kept.push(name, value));
+        for (name, value) in self.iter() {
+            if keep(name) {
+                kept.push(name, value);
+            }
+        }
         *self = kept;
     }
 
@@ -111,7 +115,8 @@ impl Labels {
         Labels::encode_pairs(self.iter(), w);
     }
 
-    /// The pairs must be what a label set has: sorted, with unique names and without empty values.
+    /// Encodes pairs as a label set. They must be sorted, with unique names and without empty
+    /// values.
     pub(crate) fn encode_pairs<'a>(
         pairs: impl ExactSizeIterator<Item = (&'a str, &'a str)>,
         w: &mut Writer,
@@ -200,7 +205,7 @@ fn take_text<'a>(rest: &mut &'a str) -> &'a str {
     }
 }
 
-/// Label by label, as Prometheus sorts series.
+/// Compares label by label, as Prometheus sorts series.
 impl Ord for Labels {
     fn cmp(&self, other: &Self) -> Ordering {
         let mut own = self.text.as_str();
@@ -267,7 +272,7 @@ mod tests {
         #[test]
         fn sets_behave_like_sorted_maps(first in pairs(), second in pairs()) {
             let [(first, first_map), (second, second_map)] = [first, second].map(|pairs| {
-                let mut map = BTreeMap::from_iter(pairs.clone());
+                let mut map: BTreeMap<_, _> = pairs.iter().cloned().collect();
                 map.retain(|_, value| !value.is_empty());
                 (Labels::from_pairs(pairs), map)
             });

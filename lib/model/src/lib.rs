@@ -64,13 +64,13 @@ pub use spans::delta::{Delta, SPAN_WEIGHT};
 pub use spans::exemplar::{
     Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
 };
-pub use spans::family::{Family, INSTANCE, Metric, NESTED, PEER, PEER_KIND, PeerKind};
+pub use spans::family::{Family, INSTANCE, Metric, ModelTime, NESTED, PEER, PEER_KIND, PeerKind};
 pub use spans::field::Field;
 pub use spans::grid::GRID_NS;
 pub use spans::group::{Group, GroupId, SpanKind, StatusCode};
 pub use spans::layout::{Layout, LayoutId};
 pub use spans::limited_label::{LimitedLabel, OVERFLOW};
-pub use spans::model_calls::{CostMetric, ModelLabel, ModelTime, TokenKind};
+pub use spans::model_calls::{CostMetric, ModelLabel, TokenKind};
 pub use spans::naming::{JOB, Naming, SERVICE_NAMESPACE};
 pub use spans::prices::{Date, ModelPrice, PriceList, Prices};
 pub use spans::sampling::{InvalidWeight, Sampling, Weight};

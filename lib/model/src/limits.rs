@@ -7,8 +7,8 @@
 
 use thiserror::Error;
 
-/// How far ahead of its time of receipt a sample may be. So a wrong clock creates no partitions in
-/// the future.
+/// The most by which a sample's timestamp may be ahead of its time of receipt, in milliseconds. So
+/// a wrong clock creates no partitions in the future.
 pub const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
 
 /// An upper bound on a size or a number.
@@ -107,7 +107,7 @@ impl Limit {
         if found > self.allowed { Err(LimitExceeded { limit: self, found }) } else { Ok(()) }
     }
 
-    /// This limit with a tenant's own value, if it has one.
+    /// Returns this limit with a tenant's override, or unchanged if `own` is `None`.
     #[must_use]
     pub fn set_to(self, own: Option<u64>) -> Limit {
         let allowed = own.map(|own| usize::try_from(own).unwrap_or(usize::MAX));

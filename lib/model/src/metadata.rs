@@ -36,8 +36,11 @@ impl Metadata {
 
     /// Reads the metadata from a series' labels. `None` if it is not a metadata series.
     pub fn of(labels: &Labels) -> Option<Self> {
+        if labels.get(METRIC_NAME) != Some(Self::SERIES) {
+            return None;
+        }
         let value = |name| labels.get(name).unwrap_or_default().to_owned();
-        (labels.get(METRIC_NAME) == Some(Self::SERIES)).then(|| Metadata {
+        Some(Metadata {
             metric: value(Self::METRIC),
             kind: value(Self::KIND),
             help: value(Self::HELP),
@@ -52,13 +55,13 @@ mod tests {
 
     #[test]
     fn labels_round_trip() {
-        let of = |unit: &str| Metadata {
+        let with_unit = |unit: &str| Metadata {
             metric: "calls_total".into(),
             kind: "counter".into(),
             help: "Calls.".into(),
             unit: unit.into(),
         };
-        for metadata in [of(""), of("seconds")] {
+        for metadata in [with_unit(""), with_unit("seconds")] {
             assert_eq!(Metadata::of(&metadata.labels()), Some(metadata));
         }
         assert_eq!(Metadata::of(&Labels::from_pairs([(METRIC_NAME, "up")])), None);

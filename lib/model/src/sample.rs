@@ -23,7 +23,7 @@ const SERIES_V1: u8 = 129;
 
 /// The bits of an id that follow the hash of the metric's name.
 const BELOW_METRIC: u32 = 96;
-const OF_LABELS: u128 = (1 << BELOW_METRIC) - 1;
+const LABELS_MASK: u128 = (1 << BELOW_METRIC) - 1;
 
 impl SeriesId {
     pub fn of(tenant: &Tenant, labels: &Labels) -> Self {
@@ -40,13 +40,13 @@ impl SeriesId {
     #[inline]
     pub(crate) fn from_encoded(hasher: &mut IdHasher, labels: &[u8]) -> Self {
         let first = first_id_of(metric_name(labels).unwrap_or_default());
-        SeriesId(first | hasher.hash(labels) & OF_LABELS)
+        SeriesId(first | hasher.hash(labels) & LABELS_MASK)
     }
 
     /// The range that has the ids of a metric's series. Rarely, two metrics share one.
     pub fn range_of(metric: &str) -> RangeInclusive<Self> {
         let first = first_id_of(metric.as_bytes());
-        SeriesId(first)..=SeriesId(first | OF_LABELS)
+        SeriesId(first)..=SeriesId(first | LABELS_MASK)
     }
 
     pub fn shard(self, shards: u16) -> u16 {
@@ -113,11 +113,11 @@ mod tests {
 
     #[test]
     fn the_series_of_a_metric_are_neighbours_and_spread_over_the_shards() {
-        let of_instance = |number: u32| {
+        let instance_id = |number: u32| {
             let pairs = [("Zone", "a"), ("__name__", "up"), ("instance", &number.to_string())];
             SeriesId::of(&Tenant::default(), &Labels::from_pairs(pairs))
         };
-        let ids = Vec::from_iter((0..100).map(of_instance));
+        let ids: Vec<_> = (0..100).map(instance_id).collect();
         assert!(ids.iter().all(|id| SeriesId::range_of("up").contains(id)));
         assert!(!ids.iter().any(|id| SeriesId::range_of("down").contains(id)));
         assert!((0..4).all(|shard| ids.iter().any(|id| id.shard(4) == shard)));

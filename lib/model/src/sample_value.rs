@@ -7,8 +7,8 @@ use crate::histogram::NativeHistogram;
 use crate::labels::Labels;
 use crate::limits::Limit;
 
-/// Values are compared by their bytes, so every NaN equals itself and is read back as it was
-/// written.
+/// The value of a stored sample: a float, a native histogram or an exemplar. Values are compared by
+/// their bytes, so every NaN equals itself and is read back as it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SampleValue {
     /// The bits of a float.
@@ -62,7 +62,7 @@ impl SampleValue {
         self.content(EXEMPLAR).is_some()
     }
 
-    /// The memory that it takes beside its own size, in bytes.
+    /// The heap memory that the value takes, in bytes.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match self {
@@ -116,8 +116,8 @@ impl SampleValue {
         }
     }
 
-    /// Only the bytes that this code would write are accepted, since the store takes histograms
-    /// apart and builds them again.
+    /// Decodes a histogram or an exemplar. Only the canonical encoding is accepted, since the store
+    /// takes histograms apart and builds them again.
     fn decode_composite(bytes: &[u8]) -> Result<Self, DecodeError> {
         let value = match bytes {
             [] => return Ok(SampleValue::Float(COMPOSITE_FOLLOWS)),
@@ -147,8 +147,8 @@ impl SampleValue {
 }
 
 impl SampleExemplar {
-    /// The exemplars of a series are the samples of a second one, which has the same labels and
-    /// this one. Queries do not show it.
+    /// The label that marks a series of exemplars. The exemplars of a series are stored as the
+    /// samples of a second series, which has the same labels plus this one. Queries do not show it.
     pub const LABEL: (&str, &str) = ("__exemplars__", "1");
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -158,7 +158,8 @@ impl SampleExemplar {
         Limit::EXEMPLAR_BYTES
             .check(labels.bytes())
             .map_err(|_| DecodeError::Bad("exemplar: its size"))?;
-        r.finish().map(|()| SampleExemplar { value, labels })
+        r.finish()?;
+        Ok(SampleExemplar { value, labels })
     }
 }
 
@@ -199,7 +200,9 @@ mod tests {
             1.0.into(),
         ];
         let mut w = Writer::new();
-        values.iter().for_each(|value| value.encode(&mut w));
+        for value in &values {
+            value.encode(&mut w);
+        }
         let bytes = w.into_bytes();
         let mut r = Reader::new(&bytes);
         assert_eq!([(); 4].map(|()| SampleValue::decode(&mut r).unwrap()), values);

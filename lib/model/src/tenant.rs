@@ -155,11 +155,11 @@ mod tests {
     #[test]
     fn tenants_compare_as_their_names_do() {
         let names = ["a", "a-", "ab", "payment", "payments", "payments-eu", "payments-us", "z"];
-        for one in names {
-            for other in names {
+        for left in names {
+            for right in names {
                 assert_eq!(
-                    Tenant::new(one).unwrap().cmp(&Tenant::new(other).unwrap()),
-                    one.cmp(other)
+                    Tenant::new(left).unwrap().cmp(&Tenant::new(right).unwrap()),
+                    left.cmp(right)
                 );
             }
         }

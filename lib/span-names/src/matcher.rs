@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use crate::templates::{ServiceTemplates, TemplateState};
 use crate::tokens::{Token, TokenKind, WILDCARD, tokens};
 
-/// A search gives up after so many nodes. Only templates that were made to overlap need more.
+/// The maximum number of nodes that a search visits. Only templates that were made to overlap need
+/// more.
 const MAX_VISITS: usize = 2_000;
 
 /// A trie of templates by their tokens. At the first token in which two templates differ, a literal
@@ -19,7 +20,7 @@ pub struct TemplateMatcher {
 
 #[derive(Debug, Default)]
 struct Node {
-    /// These are sorted by their text.
+    /// The successors for literal tokens, sorted by their text.
     literals: Vec<(Box<str>, Node)>,
     any_id: Option<Box<Node>>,
     any_value: Option<Box<Node>>,
@@ -28,7 +29,8 @@ struct Node {
 }
 
 impl TemplateMatcher {
-    /// Without `uses_learned`, only pinned templates apply.
+    /// Builds the matcher for a service's templates. Unless `uses_learned` is true, only pinned
+    /// ones apply.
     pub fn new(templates: &ServiceTemplates, uses_learned: bool) -> Self {
         let mut matcher = TemplateMatcher::default();
         for (text, template) in &templates.by_text {

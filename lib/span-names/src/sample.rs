@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use rand::Rng;
 
-/// The memory of a name beside its text.
+/// The memory of a sampled name in bytes, without its text.
 const ENTRY_BYTES: usize = 64;
 
-/// Names are sampled apart by whether they have a template. The more templates there are, the more
-/// closely the remaining names are seen.
+/// The sampled span names of one service. Names with and without a template are sampled separately,
+/// so the more templates there are, the more closely the remaining names are seen.
 #[derive(Clone, Debug, Default)]
 pub struct SampleOfService {
     pub with_template: NameSample,
@@ -26,7 +26,7 @@ pub struct NameSample {
 }
 
 impl SampleOfService {
-    /// A service's names do not grow if fewer than one in so many is new.
+    /// A service's names count as growing if at least one in this many is new.
     const NAMES_PER_NEW_NAME: usize = 10;
 
     pub fn is_growing(&self, is_new: impl Fn(&str) -> bool) -> bool {
@@ -47,7 +47,7 @@ impl NameSample {
         self.shrink_to(max_bytes, rng);
     }
 
-    /// Adds spans in any case. Earlier ones then fade out when the sample shrinks.
+    /// Adds spans without sampling them. Earlier ones then fade out when the sample shrinks.
     pub fn add(&mut self, name: &str, spans: u32) {
         if spans == 0 {
             return;
@@ -77,7 +77,8 @@ impl NameSample {
     }
 }
 
-/// Rounds at random, so that the result is right on average.
+/// Halves a number of spans `times` times. It rounds at random, so that the result is right on
+/// average.
 fn halved(spans: u32, times: u32, rng: &mut impl Rng) -> u32 {
     ((u64::from(spans) + rng.gen_range(0..1 << times)) >> times) as u32
 }

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::tokens::tokens;
 
-/// A token also takes memory on every edge, so it counts towards the limits.
+/// The bytes with which each token of a template counts towards the limits, since it takes memory
+/// on every edge.
 const TOKEN_BYTES: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceTemplates {
-    /// A template's text is also the name under which its spans are counted.
+    /// The templates by their text, which is also the name under which their spans are counted.
     pub by_text: BTreeMap<String, Template>,
 }
 
@@ -19,7 +20,7 @@ pub struct Template {
     /// One bit for each of the first 64 wildcards, from the lowest. If it is set, the wildcard also
     /// matches words. Otherwise it matches only ids, so `/issues/*` leaves `/issues/search` alone.
     pub word_wildcards: u64,
-    /// When it was added, in milliseconds since 1970.
+    /// When the template was added, in milliseconds since 1970.
     pub added_ms: i64,
 }
 
@@ -28,9 +29,9 @@ pub enum TemplateState {
     Learned,
     /// The text is a name that no template replaces, since a dashboard or a rule may need it.
     Kept,
-    /// An operator wants it to apply in any case.
+    /// An operator has pinned the template, so it always applies.
     Pinned,
-    /// An operator wants it never to apply.
+    /// An operator has rejected the template, so it never applies.
     Rejected,
 }
 
@@ -38,7 +39,8 @@ pub enum TemplateState {
 pub struct TemplateChanges {
     pub put: BTreeMap<String, Template>,
     pub removed: BTreeSet<String>,
-    /// Only an operator can change what an operator has decided.
+    /// True if an operator makes these changes. Only then can they replace pinned or rejected
+    /// templates.
     pub is_by_operator: bool,
 }
 
@@ -46,7 +48,7 @@ impl ServiceTemplates {
     /// The maximum number of a service's learned templates.
     pub const MAX_LEARNED: usize = 2_000;
 
-    /// Returns whether anything has changed. Applying changes is idempotent.
+    /// Applies the changes, and returns whether anything has changed. It is idempotent.
     pub fn apply(&mut self, changes: TemplateChanges) -> bool {
         let removed = changes.removed.into_iter().map(|text| (text, None));
         let put = changes.put.into_iter().map(|(text, template)| (text, Some(template)));

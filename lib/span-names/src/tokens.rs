@@ -8,11 +8,13 @@
 //! | `sync-job_8841` | `sync`, `job`, `8841` |
 
 pub(crate) const WILDCARD: &str = "*";
-/// The rest of a longer name is one value.
+/// The maximum number of tokens into which a name is divided. The rest of a longer name is one
+/// value.
 const MAX_TOKENS: usize = 400;
-/// A word can have fewer digits, as `oauth2` and `v1beta1` do.
+/// The number of digits from which a word counts as an id. `oauth2` and `v1beta1` have fewer.
 const MIN_ID_DIGITS: usize = 3;
-/// Outside of paths, ids with these between them are one value: a list, a date or an address.
+/// The separators that, outside of paths, join neighbouring ids into one value: a list, a date or
+/// an address.
 const ID_JOINERS: [&str; 7] = [", ", ",", ".", "-", ":", "), (", "),("];
 const UUID_FORM: &str = "00000000-0000-0000-0000-000000000000";
 
@@ -39,7 +41,7 @@ enum Syntax {
     QueryString,
 }
 
-/// The texts of the tokens add up to the name.
+/// Divides a span name into tokens, whose texts add up to the name.
 pub(crate) fn tokens(name: &str) -> Vec<Token<'_>> {
     let mut tokens = Vec::with_capacity(16);
     let mut syntax = Syntax::Plain;
@@ -125,7 +127,8 @@ impl Syntax {
     }
 }
 
-/// `$1` and `?` are the placeholders of SQL, of which a list can have any number.
+/// Whether a value is a number, has many digits, or is a placeholder. `$1` and `?` are the
+/// placeholders of SQL, of which a list can have any number.
 fn looks_like_id(text: &str) -> bool {
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
     digits >= MIN_ID_DIGITS
@@ -170,7 +173,7 @@ mod tests {
                 TokenKind::Word => format!("[{text}]"),
                 TokenKind::Id => format!("<{text}>"),
             };
-            assert_eq!(String::from_iter(tokens(&name).into_iter().map(mark)), marked);
+            assert_eq!(tokens(&name).into_iter().map(mark).collect::<String>(), marked);
         }
     }
 

@@ -17,13 +17,14 @@ pub struct BatchDecoder {
 }
 
 impl BatchDecoder {
-    /// Fails if a reference has a sample on a day for which no earlier batch had the labels.
+    /// Decodes the shard's next batch. Fails if a reference has a sample on a day for which no
+    /// earlier batch had the labels.
     pub fn decode(&mut self, batch: &[u8]) -> Result<DeltaSet, DecodeError> {
         let content = DeltaSet::decode_with(batch, |tenant, id, points| {
-            let of_day = |(time_ms, _): &Point| {
+            let labels_on_day = |(time_ms, _): &Point| {
                 self.labels.get(&(tenant.clone(), id, day_of(*time_ms))).cloned()
             };
-            points.iter().map(of_day).collect::<Option<Vec<_>>>()?.pop()
+            points.iter().map(labels_on_day).collect::<Option<Vec<_>>>()?.pop()
         })?;
         for (tenant, tenant_content) in &content.tenants {
             for (id, series) in &tenant_content.samples {

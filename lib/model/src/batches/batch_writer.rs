@@ -17,13 +17,13 @@ use crate::{
     keep_first_values, points_bytes,
 };
 
-/// A batch ends once it has this size, so that it is quickly sent to replicas. A shard indexes
+/// The size in bytes at which a batch ends, so that it is quickly sent to replicas. A shard indexes
 /// labels once for each day on which they have data, so they count once for each day here too.
 pub const BATCH_TARGET_BYTES: usize = 512 << 10;
 
 pub struct BatchWriter<'a> {
     batches: Vec<Vec<u8>>,
-    /// The last of this many batches takes all that is left.
+    /// The maximum number of batches. The last one takes all that is left, whatever its size.
     max_batches: usize,
     /// The size of the open batch, as [`BATCH_TARGET_BYTES`] counts it.
     bytes: usize,
@@ -31,7 +31,8 @@ pub struct BatchWriter<'a> {
     layout: Option<&'a Layout>,
     /// The encoded group or labels to which `items` belong.
     definition: Vec<u8>,
-    /// The day of the last item, if the open batch has any of this definition.
+    /// The day of the last window or sample that was added. `None` if the open batch has none for
+    /// the current group or series.
     day: Option<i64>,
     // The encoding has the length of a list before its content, so each level is collected until it
     // ends.
@@ -53,7 +54,6 @@ struct List {
 
 impl<'a> BatchWriter<'a> {
     pub fn new(max_batches: usize) -> Self {
-        let [tenants, layouts, groups, series, items] = Default::default();
         BatchWriter {
             batches: Vec::new(),
             max_batches,
@@ -62,11 +62,11 @@ impl<'a> BatchWriter<'a> {
             layout: None,
             definition: Vec::new(),
             day: None,
-            tenants,
-            layouts,
-            groups,
-            series,
-            items,
+            tenants: List::default(),
+            layouts: List::default(),
+            groups: List::default(),
+            series: List::default(),
+            items: List::default(),
             tenants_with_references: List::default(),
             references: List::default(),
             coder: ReferenceCoder::default(),
@@ -78,13 +78,14 @@ impl<'a> BatchWriter<'a> {
         self.tenant = Some(tenant);
     }
 
-    /// Groups of this layout follow, or series if there is none.
+    /// Starts the groups of a layout, or with `None` the series of the current tenant.
     pub fn begin_layout(&mut self, layout: Option<&'a Layout>) {
         self.end_layout();
         self.layout = layout;
     }
 
-    /// The windows of this encoded group follow, or the samples of these encoded labels.
+    /// Starts a group or a series, given by its encoded group or labels. Its windows or samples
+    /// follow.
     pub fn begin_definition(&mut self, definition: &[u8]) {
         self.end_definition();
         self.definition.clear();
@@ -107,7 +108,9 @@ impl<'a> BatchWriter<'a> {
         let mut points = Vec::new();
         for rows in samples.chunk_by(|a, b| a.id == b.id) {
             points.clear();
-            rows.iter().for_each(|row| points.extend_from_slice(row.points));
+            for row in rows {
+                points.extend_from_slice(row.points);
+            }
             keep_first_values(&mut points);
             if rows.iter().all(|row| row.is_known) {
                 self.add_reference(rows[0].id, &points);
@@ -283,14 +286,14 @@ impl RequestSamples {
     /// Encodes the samples of some requests as batches of about [`BATCH_TARGET_BYTES`], by shard.
     /// Shards without samples are absent.
     pub fn batches(requests: &[Self], shards: u16) -> BTreeMap<u16, Vec<Vec<u8>>> {
-        let rows = Vec::from_iter(requests.iter().flat_map(Self::rows));
-        let mut rows = Vec::from_iter(&rows);
+        let rows: Vec<_> = requests.iter().flat_map(Self::rows).collect();
+        let mut rows: Vec<_> = rows.iter().collect();
         rows.sort_by_key(|row| (row.id.shard(shards), row.tenant, row.id));
         let write = |rows: &[&SampleRow<'_>]| {
             let mut writer = BatchWriter::new(usize::MAX);
-            for of_tenant in rows.chunk_by(|a, b| a.tenant == b.tenant) {
-                writer.begin_tenant(of_tenant[0].tenant);
-                writer.add_series(of_tenant);
+            for tenant_rows in rows.chunk_by(|a, b| a.tenant == b.tenant) {
+                writer.begin_tenant(tenant_rows[0].tenant);
+                writer.add_series(tenant_rows);
             }
             (rows[0].id.shard(shards), writer.finish())
         };

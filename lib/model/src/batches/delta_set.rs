@@ -120,12 +120,13 @@ impl DeltaSet {
         w.into_bytes()
     }
 
-    /// Fails for a batch with references, which needs a [`BatchDecoder`](crate::BatchDecoder).
+    /// Decodes a batch. Fails if it has references, which need a
+    /// [`BatchDecoder`](crate::BatchDecoder).
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         DeltaSet::decode_with(bytes, |_, _, _| None)
     }
 
-    /// `resolve` returns the labels of a reference.
+    /// Decodes a batch that may have references. `resolve` returns the labels of each of them.
     pub(crate) fn decode_with(
         bytes: &[u8],
         resolve: impl Fn(&Tenant, SeriesId, &[Point]) -> Option<Labels>,
@@ -174,8 +175,9 @@ impl TenantContent {
     }
 
     pub fn layout(&mut self, id: LayoutId, layout: &Layout) -> &mut LayoutContent {
-        let empty = || LayoutContent { layout: layout.clone(), groups: BTreeMap::new() };
-        self.layouts.entry(id).or_insert_with(empty)
+        self.layouts
+            .entry(id)
+            .or_insert_with(|| LayoutContent { layout: layout.clone(), groups: BTreeMap::new() })
     }
 
     /// Adds a sample. Returns false if there already is another value with this timestamp, which is

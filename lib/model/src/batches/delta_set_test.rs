@@ -28,13 +28,13 @@ fn content(parts: &[Part]) -> DeltaSet {
         let group = group(number);
         let id = group.id(&tenant);
         let windows = BTreeMap::new();
-        let of_group = tenant_content
+        let group_content = tenant_content
             .layout(layout.id(), layout)
             .groups
             .entry(id)
             .or_insert(GroupContent { group, windows });
         let end = WindowEnd(window * i64::from(layout.window_ms()));
-        let delta = of_group.windows.entry(end).or_default();
+        let delta = group_content.windows.entry(end).or_default();
         delta.observe(layout, duration_ns);
     }
     content
@@ -46,11 +46,11 @@ fn parts() -> impl Strategy<Value = Vec<Part>> {
 
 proptest! {
     #[test]
-    fn merging_in_any_order_and_grouping_gives_the_same(all in parts(), cuts in vec(0..40usize, 2)) {
-        let whole = content(&all);
-        let low = cuts[0].min(cuts[1]).min(all.len());
-        let high = cuts[0].max(cuts[1]).min(all.len());
-        let [a, b, c] = [&all[..low], &all[low..high], &all[high..]].map(content);
+    fn merging_in_any_order_and_grouping_gives_the_same(spans in parts(), cuts in vec(0..40usize, 2)) {
+        let whole = content(&spans);
+        let low = cuts[0].min(cuts[1]).min(spans.len());
+        let high = cuts[0].max(cuts[1]).min(spans.len());
+        let [a, b, c] = [&spans[..low], &spans[low..high], &spans[high..]].map(content);
         let mut forward = a.clone();
         forward.merge(b.clone());
         forward.merge(c.clone());
@@ -62,14 +62,14 @@ proptest! {
     }
 
     #[test]
-    fn encoding_round_trips(all in parts()) {
-        let content = content(&all);
+    fn encoding_round_trips(spans in parts()) {
+        let content = content(&spans);
         prop_assert_eq!(DeltaSet::decode(&content.encode()), Ok(content));
     }
 
     #[test]
-    fn splitting_by_shard_loses_nothing(all in parts()) {
-        let whole = content(&all);
+    fn splitting_by_shard_loses_nothing(spans in parts()) {
+        let whole = content(&spans);
         let mut united = DeltaSet::default();
         for (shard, part) in whole.clone().by_shard(16) {
             prop_assert!(shard < 16 && !part.is_empty());
@@ -79,8 +79,8 @@ proptest! {
     }
 
     #[test]
-    fn damaged_bytes_never_panic(all in parts(), at: prop::sample::Index, bit in 0..8u8, cut: bool) {
-        let mut bytes = content(&all).encode();
+    fn damaged_bytes_never_panic(spans in parts(), at: prop::sample::Index, bit in 0..8u8, cut: bool) {
+        let mut bytes = content(&spans).encode();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
         if cut {

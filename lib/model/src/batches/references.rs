@@ -14,7 +14,7 @@ use crate::limits::Limit;
 use crate::sample::{Point, SeriesId};
 use crate::sample_value::SampleValue;
 
-/// What a reference counts in the limits of a batch, in bytes, beside its samples.
+/// The bytes with which a reference counts towards the limits of a batch, beside its samples.
 pub const REFERENCE_BYTES: usize = size_of::<SeriesId>();
 
 /// The last id and the last time of a list of references, from which the next ones are encoded.
@@ -47,9 +47,9 @@ impl ReferenceCoder {
         decoded_bytes: &mut usize,
     ) -> Result<SeriesId, DecodeError> {
         let mut id = self.id.to_be_bytes();
-        let own =
+        let unshared =
             id.get_mut(usize::from(r.u8()?)..).ok_or(DecodeError::Bad("reference: its id"))?;
-        own.copy_from_slice(r.raw(own.len())?);
+        unshared.copy_from_slice(r.raw(unshared.len())?);
         self.id = u128::from_be_bytes(id);
 
         let count = usize::try_from(r.varint()?).unwrap_or(usize::MAX);

@@ -24,9 +24,12 @@ fn request(tenant: &str, series: &[Vec<Point>]) -> RequestSamples {
 fn batches(requests: &[RequestSamples], is_known: impl Fn(usize) -> bool) -> Vec<Vec<u8>> {
     let mut writer = BatchWriter::new(usize::MAX);
     for request in requests {
-        let mark = |(number, row)| SampleRow { is_known: is_known(number), ..row };
-        let rows = Vec::from_iter(request.rows().enumerate().map(mark));
-        let mut rows = Vec::from_iter(&rows);
+        let rows: Vec<_> = request
+            .rows()
+            .enumerate()
+            .map(|(number, row)| SampleRow { is_known: is_known(number), ..row })
+            .collect();
+        let mut rows: Vec<_> = rows.iter().collect();
         rows.sort_by_key(|row| row.id);
         writer.begin_tenant(request.tenant());
         writer.add_series(&rows);
@@ -36,7 +39,9 @@ fn batches(requests: &[RequestSamples], is_known: impl Fn(usize) -> bool) -> Vec
 
 fn decoded(decoder: &mut BatchDecoder, batches: &[Vec<u8>]) -> DeltaSet {
     let mut content = DeltaSet::default();
-    batches.iter().for_each(|batch| content.merge(decoder.decode(batch).unwrap()));
+    for batch in batches {
+        content.merge(decoder.decode(batch).unwrap());
+    }
     content
 }
 
@@ -61,8 +66,8 @@ proptest! {
     }
 
     #[test]
-    fn damaged_references_never_panic(all in series(), at: prop::sample::Index, byte: u8, cut: bool) {
-        let mut batch = batches(&[request("a", &all)], |_| true).remove(0);
+    fn damaged_references_never_panic(points in series(), at: prop::sample::Index, byte: u8, cut: bool) {
+        let mut batch = batches(&[request("a", &points)], |_| true).remove(0);
         let at = at.index(batch.len());
         batch[at] = byte;
         if cut {
@@ -87,7 +92,7 @@ fn a_reference_needs_the_labels_for_its_tenant_and_its_day() {
 fn a_scrape_takes_at_most_twenty_bytes_for_each_sample() {
     let sample =
         |number: i32| vec![(1_700_000_000_000 + i64::from(number), f64::from(number).into())];
-    let requests = [request("a", &Vec::from_iter((0..1000).map(sample)))];
+    let requests = [request("a", &(0..1000).map(sample).collect::<Vec<_>>())];
     let [with_labels, with_ids] =
         [false, true].map(|is_known| batches(&requests, |_| is_known).concat());
     assert!(with_ids.len() <= 20_000 && with_labels.len() > 70_000, "{}", with_ids.len());
@@ -97,8 +102,8 @@ fn a_scrape_takes_at_most_twenty_bytes_for_each_sample() {
 
 #[test]
 fn the_samples_of_one_reference_are_cut_into_batches() {
-    let points =
-        Vec::from_iter((1..100_000).map(|time_ms| (time_ms, SampleValue::Float(u64::MAX))));
+    let points: Vec<_> =
+        (1..100_000).map(|time_ms| (time_ms, SampleValue::Float(u64::MAX))).collect();
     let requests = [request("a", &[points])];
     let mut decoder = BatchDecoder::default();
     let expected = decoded(&mut decoder, &batches(&requests, |_| false));

@@ -13,7 +13,8 @@ use crate::sample::{Point, SeriesId, points_bytes};
 use crate::sample_value::SampleValue;
 use crate::tenant::Tenant;
 
-/// Series in the order of the request. One may occur several times.
+/// The series of one request with their samples, in the order of the request. A series may occur
+/// several times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestSamples {
     tenant: Tenant,
@@ -30,15 +31,16 @@ struct SeriesEntry {
     points: Range<usize>,
 }
 
-/// A series of a request, as a flush sorts it.
+/// One series of a request with its encoded labels and its samples. A flush sorts these rows into
+/// batches.
 #[derive(Clone, Copy)]
 pub struct SampleRow<'a> {
     pub tenant: &'a Tenant,
     pub id: SeriesId,
     pub labels: &'a [u8],
     pub points: &'a [Point],
-    /// Whether the shard has the labels for the days of these points, so that a batch can leave
-    /// them out.
+    /// True if the shard already has the series' labels for the days of these points, so that a
+    /// batch can omit them.
     pub is_known: bool,
 }
 
@@ -145,7 +147,9 @@ impl RequestSamples {
     pub fn encode(&self, w: &mut Writer) {
         w.str(self.tenant.as_str());
         w.varint_u64(self.series.len() as u64);
-        self.rows().for_each(|row| write_series(row.labels, row.points, w));
+        for row in self.rows() {
+            write_series(row.labels, row.points, w);
+        }
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -180,8 +184,8 @@ fn write_series(labels: &[u8], points: &[Point], w: &mut Writer) {
     }
 }
 
-/// Returns the encoded labels of a series, which it has checked, and replaces `points` by its
-/// points.
+/// Reads and validates one series. Returns its encoded labels, and replaces `points` by its
+/// samples.
 pub(crate) fn read_series<'a>(
     r: &mut Reader<'a>,
     points: &mut Vec<Point>,

@@ -39,7 +39,8 @@ pub enum Section<'a> {
         definition: &'a [u8],
         deltas: Deltas<'a>,
     },
-    /// `labels` are encoded, and absent in a reference. The times of the points ascend.
+    /// A series with its samples, whose times ascend. `labels` are encoded, and absent in a
+    /// reference.
     Series {
         id: SeriesId,
         labels: Option<&'a [u8]>,
@@ -52,7 +53,7 @@ pub enum Section<'a> {
 pub struct Deltas<'a>(&'a [u8]);
 
 impl<'a> Deltas<'a> {
-    /// `bytes` are those of one or several [`Deltas`], concatenated.
+    /// Wraps encoded deltas. `bytes` are those of one or several [`Deltas`], concatenated.
     pub fn new(bytes: &'a [u8]) -> Self {
         Deltas(bytes)
     }
@@ -193,7 +194,9 @@ fn series(
         let id = SeriesId::from_encoded(&mut ids, labels);
         let mut times = Ascending::default();
         series.next(id)?;
-        points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
+        for (time_ms, _) in &points {
+            times.next(*time_ms)?;
+        }
         take(Section::Series { id, labels: Some(labels), points: &points })?;
     }
     Ok(())
@@ -216,7 +219,9 @@ fn references(
             let id = coder.read(r, &mut points, &mut decoded_bytes)?;
             let mut times = Ascending::default();
             series.next(id)?;
-            points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
+            for (time_ms, _) in &points {
+                times.next(*time_ms)?;
+            }
             take(Section::Series { id, labels: None, points: &points })?;
         }
     }

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use super::bucket_sums::{BucketSums, Sum};
 use super::{NativeHistogram, wider_index};
 
-/// Histograms with custom bounds cannot be added to exponential ones.
+/// The error that a histogram with custom bounds was added to an exponential one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MixedSchemas;
 
@@ -152,7 +152,7 @@ impl NativeHistogram {
         }
         let is_zero = self.zero_threshold > term.zero_threshold
             && term.upper_bound(index) <= self.zero_threshold;
-        (!is_zero).then(|| wider_index(index, term.schema - self.schema))
+        if is_zero { None } else { Some(wider_index(index, term.schema - self.schema)) }
     }
 
     fn custom_index(&self, value: f64) -> usize {
@@ -162,7 +162,9 @@ impl NativeHistogram {
 
 fn total(numbers: impl Iterator<Item = f64>) -> f64 {
     let mut sum = Sum::default();
-    numbers.for_each(|number| sum.add(number));
+    for number in numbers {
+        sum.add(number);
+    }
     sum.total()
 }
 

@@ -15,7 +15,8 @@ pub(super) struct Sum {
 
 #[derive(Default)]
 pub(super) struct BucketSums {
-    /// The first `merged` entries have ascending indexes. Each of the others is a single count.
+    /// The counts by bucket index. The first `merged` entries are sums with ascending indexes, and
+    /// each of the others is a single count.
     entries: Vec<(i32, Sum)>,
     merged: usize,
 }
@@ -47,7 +48,8 @@ impl BucketSums {
         buckets
     }
 
-    /// The sort is stable, so the counts of a bucket are added in the order in which they came.
+    /// Adds up the entries that have the same index. The sort is stable, so the counts of a bucket
+    /// are added in the order in which they came.
     fn merge(&mut self) {
         self.entries.sort_by_key(|(index, _)| *index);
         self.entries.dedup_by(|(index, single), (kept_index, kept)| {

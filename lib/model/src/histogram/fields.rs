@@ -13,18 +13,20 @@ const COUNT: u32 = 2;
 const SUM: u32 = 3;
 const ZERO_THRESHOLD: u32 = 4;
 const ZERO_COUNT: u32 = 5;
-/// The keys of the bucket with the index zero on each side, and of the first custom bound.
+/// The key of the positive bucket with the index zero.
 const POSITIVE: u32 = 8 + MAX_INDEX as u32;
+/// The key of the negative bucket with the index zero.
 const NEGATIVE: u32 = POSITIVE + 2 * MAX_INDEX as u32 + 1;
+/// The key of the first custom bound.
 const CUSTOM_BOUNDS: u32 = NEGATIVE + MAX_INDEX as u32 + 1;
 
-/// Stands in the place of a whole number, before the eight bytes of any other float.
+/// The marker that is encoded in place of a whole number when the eight bytes of a float follow.
 const FLOAT_FOLLOWS: u64 = 0;
-/// Floats hold all integers up to this one exactly.
+/// The limit below which whole numbers are encoded as varints. Floats hold all of them exactly.
 const MAX_WHOLE: u64 = 1 << 53;
 
 impl NativeHistogram {
-    /// The fields, with ascending keys.
+    /// Returns the histogram's fields as keys and values, with ascending keys.
     pub fn fields(&self) -> impl Iterator<Item = (u32, f64)> {
         let single = [
             (IS_GAUGE, f64::from(u8::from(self.is_gauge))),
@@ -60,7 +62,8 @@ impl NativeHistogram {
                 _ => histogram.negative.push((key as i32 - NEGATIVE as i32, value)),
             }
         }
-        histogram.check_buckets().map(|()| histogram).map_err(DecodeError::Bad)
+        histogram.check_buckets().map_err(DecodeError::Bad)?;
+        Ok(histogram)
     }
 
     /// Writes each field as the distance from the key before it, and its value. A bucket mostly

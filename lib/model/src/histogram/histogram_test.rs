@@ -9,8 +9,10 @@ fn histogram(text: &str) -> NativeHistogram {
 }
 
 fn any_histogram() -> impl Strategy<Value = NativeHistogram> {
-    let side =
-        || btree_map(-40..40i32, (1..1000u32).prop_map(f64::from), 0..12).prop_map(Vec::from_iter);
+    let side = || {
+        btree_map(-40..40i32, (1..1000u32).prop_map(f64::from), 0..12)
+            .prop_map(|buckets| buckets.into_iter().collect::<Vec<_>>())
+    };
     (-4..=8, 0.0..3.0, 0..9u32, side(), side()).prop_map(
         |(schema, zero_threshold, zeros, positive, negative)| {
             let mut histogram = NativeHistogram {
@@ -45,11 +47,11 @@ fn a_sum_has_the_buckets_into_which_all_terms_fit() {
 
 #[test]
 fn too_many_buckets_lower_the_resolution_and_keep_all_observations() {
-    let positive = Vec::from_iter((1..=100_000).map(|index| (index, 1.0)));
+    let positive: Vec<_> = (1..=100_000).map(|index| (index, 1.0)).collect();
     let stored =
         NativeHistogram { schema: 20, positive, ..Default::default() }.normalized().unwrap();
     assert_eq!((stored.schema, stored.positive.len()), (8, 25));
-    let positive = Vec::from_iter((1..=100_000).map(|index| (index, 1.0)));
+    let positive: Vec<_> = (1..=100_000).map(|index| (index, 1.0)).collect();
     let stored =
         NativeHistogram { schema: 8, positive, ..Default::default() }.normalized().unwrap();
     assert_eq!(
@@ -82,7 +84,7 @@ fn buckets_on_both_sides_of_the_end_of_a_page_keep_their_indexes() {
     let sent =
         NativeHistogram { schema: 3, count: 10.0, zero_threshold, positive, ..Default::default() };
     let parts = sent.parts();
-    let names = Vec::from_iter(parts.iter().map(|(name, _)| name.as_str()));
+    let names: Vec<_> = parts.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["count", "sum", "+3/-1", "+3/0", "+3/1", "+3/31"]);
     let values = parts.iter().map(|(_, part)| part.clone());
     assert_eq!(NativeHistogram::from_parts(names.into_iter().zip(values)), sent);
@@ -122,13 +124,14 @@ fn the_smallest_and_the_largest_floats_lie_in_named_parts() {
 fn any_missing_part_is_noticed() {
     let sent = histogram("{{schema:3 count:7 sum:2 z_bucket:1 buckets:[1 2] n_buckets:[3]}}");
     let named = sent.parts();
-    let mut all = Vec::from_iter(named.iter().map(|(name, part)| (name.as_str(), part.clone())));
-    all.push(("-sum", HistogramPart::Total(1.0)));
-    assert!(NativeHistogram::are_all_parts(&all));
-    for missing in 0..all.len() {
-        let mut others = all.clone();
+    let mut parts: Vec<_> =
+        named.iter().map(|(name, part)| (name.as_str(), part.clone())).collect();
+    parts.push(("-sum", HistogramPart::Total(1.0)));
+    assert!(NativeHistogram::are_all_parts(&parts));
+    for missing in 0..parts.len() {
+        let mut others = parts.clone();
         others.remove(missing);
-        assert!(!NativeHistogram::are_all_parts(&others), "{}", all[missing].0);
+        assert!(!NativeHistogram::are_all_parts(&others), "{}", parts[missing].0);
     }
 }
 

@@ -21,16 +21,20 @@ use crate::limits::{Limit, LimitExceeded};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NativeHistogram {
-    /// Whether its numbers can fall. Otherwise a lower number means that the counter was reset.
+    /// True if the histogram's numbers can fall. Otherwise a lower number means that the counter
+    /// was reset.
     pub is_gauge: bool,
     pub schema: i32,
     pub count: f64,
     pub sum: f64,
-    /// The zero bucket has the values whose magnitude is at most this.
+    /// The greatest magnitude of the values that count in the zero bucket.
     pub zero_threshold: f64,
     pub zero_count: f64,
-    /// The buckets that are not empty, each as its index and its count. The indexes ascend.
+    /// The positive buckets that are not empty, each as its index and its count. The indexes
+    /// ascend.
     pub positive: Vec<(i32, f64)>,
+    /// The negative buckets that are not empty, each as its index and its count. The indexes
+    /// ascend.
     pub negative: Vec<(i32, f64)>,
     /// With [`NativeHistogram::CUSTOM_SCHEMA`], the upper bounds of all positive buckets but the
     /// last.
@@ -55,9 +59,9 @@ pub enum InvalidHistogram {
 
 const MIN_SCHEMA: i32 = -4;
 const MAX_SCHEMA: i32 = 8;
-/// Senders may use schemas up to this one, which are reduced to [`MAX_SCHEMA`].
+/// The highest schema that senders may use. Finer ones than [`MAX_SCHEMA`] are reduced to that.
 const MAX_SENT_SCHEMA: i32 = 52;
-/// No float is in a bucket with a higher index, nor in one below the negative of this.
+/// The greatest magnitude of a bucket index. No float is in a bucket beyond it.
 const MAX_INDEX: i32 = 1100 << MAX_SCHEMA;
 
 impl NativeHistogram {
@@ -87,10 +91,11 @@ impl NativeHistogram {
         if counts.chain([self.count, self.zero_count]).any(|count| count < 0.0) {
             return invalid("a count is negative");
         }
-        self.check_buckets().map_or_else(invalid, |()| Ok(self))
+        self.check_buckets().map_err(InvalidHistogram::Invalid)?;
+        Ok(self)
     }
 
-    /// The memory that it takes, in bytes.
+    /// The memory that the histogram takes, in bytes.
     pub fn bytes(&self) -> usize {
         size_of::<Self>()
             + self.len() * size_of::<(i32, f64)>()
@@ -138,7 +143,9 @@ impl NativeHistogram {
     fn halve_resolution(&mut self) {
         self.schema -= 1;
         for buckets in [&mut self.positive, &mut self.negative] {
-            buckets.iter_mut().for_each(|(index, _)| *index = wider_index(*index, 1));
+            for (index, _) in buckets.iter_mut() {
+                *index = wider_index(*index, 1);
+            }
             buckets.dedup_by(|next, kept| {
                 kept.1 += if next.0 == kept.0 { next.1 } else { 0.0 };
                 next.0 == kept.0
@@ -164,7 +171,8 @@ impl NativeHistogram {
         }
     }
 
-    /// Checks what all computations rely on.
+    /// Checks the invariants that all computations rely on: a supported schema, and bounds and
+    /// bucket indexes that are in order and in range.
     fn check_buckets(&self) -> Result<(), &'static str> {
         let require = |holds: bool, problem| if holds { Ok(()) } else { Err(problem) };
         let indexes = if self.has_custom_bounds() {

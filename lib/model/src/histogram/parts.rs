@@ -15,7 +15,7 @@ pub enum HistogramPart {
 }
 
 const SUM: &str = "sum";
-/// A counter cannot fall, so negative sums add up in a part of their own.
+/// The name of the part in which negative sums add up. It is separate, since a counter cannot fall.
 const NEGATIVE_SUM: &str = "-sum";
 const ZERO: &str = "zero";
 /// The finest schema of parts. It is that of the span metrics, and bounds the number of buckets.
@@ -30,7 +30,7 @@ impl NativeHistogram {
     /// The zero threshold that Prometheus gives all histograms from OTLP.
     pub const OTLP_ZERO_THRESHOLD: f64 = 1e-128;
 
-    /// The parts of an exponential histogram.
+    /// Splits an exponential histogram into its named parts, with at most schema 3.
     pub fn parts(&self) -> Vec<(String, HistogramPart)> {
         let mut histogram = self.clone();
         while histogram.schema > PART_SCHEMA {
@@ -42,14 +42,15 @@ impl NativeHistogram {
         if zero_count != 0.0 {
             totals.push((ZERO, zero_count));
         }
-        let mut parts = Vec::from_iter(
-            totals.into_iter().map(|(name, total)| (name.to_owned(), HistogramPart::Total(total))),
-        );
+        let mut parts: Vec<_> = totals
+            .into_iter()
+            .map(|(name, total)| (name.to_owned(), HistogramPart::Total(total)))
+            .collect();
         for (sign, buckets) in [('+', positive), ('-', negative)] {
-            for of_page in buckets.chunk_by(|a, b| page_of(a.0) == page_of(b.0)) {
-                let page = page_of(of_page[0].0);
+            for page_buckets in buckets.chunk_by(|a, b| page_of(a.0) == page_of(b.0)) {
+                let page = page_of(page_buckets[0].0);
                 let moved =
-                    of_page.iter().map(|(index, count)| (index - page * PAGE_BUCKETS, *count));
+                    page_buckets.iter().map(|(index, count)| (index - page * PAGE_BUCKETS, *count));
                 parts.push((page_name(sign, schema, page), HistogramPart::Page(moved.collect())));
             }
         }
@@ -92,8 +93,8 @@ impl NativeHistogram {
         parse_page(name).is_some()
     }
 
-    /// The histogram with the lowest schema among the pages that have observations. Its count is
-    /// that of its buckets.
+    /// Joins named parts into a histogram, which has the lowest schema among the pages with
+    /// observations. Its count is that of its buckets.
     pub fn from_parts<'a>(parts: impl Iterator<Item = (&'a str, HistogramPart)>) -> Self {
         let empty = |schema| NativeHistogram {
             schema,
@@ -112,7 +113,9 @@ impl NativeHistogram {
                 }
                 (_, HistogramPart::Page(mut buckets)) => {
                     let Some((schema, page)) = parse_page(name) else { continue };
-                    buckets.iter_mut().for_each(|(index, _)| *index += page * PAGE_BUCKETS);
+                    for (index, _) in &mut buckets {
+                        *index += page * PAGE_BUCKETS;
+                    }
                     buckets.retain(|(index, count)| index.abs() <= MAX_INDEX && *count != 0.0);
                     if buckets.is_empty() {
                         continue;
@@ -129,7 +132,8 @@ impl NativeHistogram {
                 _ => {}
             }
         }
-        let terms = Vec::from_iter(pages.iter().chain([&totals]).map(|histogram| (histogram, 1.0)));
+        let terms: Vec<_> =
+            pages.iter().chain([&totals]).map(|histogram| (histogram, 1.0)).collect();
         Self::weighted_sum(&terms).expect("all are exponential")
     }
 }

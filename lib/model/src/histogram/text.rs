@@ -11,16 +11,13 @@ impl FromStr for NativeHistogram {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || {
+        let histogram = parse(text).ok_or_else(|| {
             format!(
                 "{text:?} is no histogram, such as {{{{schema:0 count:4 sum:5 buckets:[1 2 1]}}}}"
             )
-        };
-        let histogram = parse(text).ok_or_else(invalid)?;
-        histogram
-            .check_buckets()
-            .map(|()| histogram)
-            .map_err(|problem| format!("{text}: {problem}"))
+        })?;
+        histogram.check_buckets().map_err(|problem| format!("{text}: {problem}"))?;
+        Ok(histogram)
     }
 }
 

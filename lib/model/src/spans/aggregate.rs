@@ -9,7 +9,7 @@ use crate::batches::delta_set::{DeltaSet, GroupContent};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::Labels;
 use crate::spans::family::{Family, NESTED, PEER, PEER_KIND};
-use crate::spans::group::{Group, GroupId};
+use crate::spans::group::{Group, GroupHead, GroupId};
 use crate::spans::naming::label_char;
 use crate::tenant::Tenant;
 
@@ -98,7 +98,7 @@ impl Group {
     /// Returns false, and writes nothing, if the group has none.
     pub fn encode_aggregate(member: &[u8], w: &mut Writer) -> Result<bool, DecodeError> {
         let mut r = Reader::new(member);
-        let (family, [service, _], kind, status) = Group::read_head(&mut r)?;
+        let GroupHead { family, service, kind, status, .. } = Group::read_head(&mut r)?;
         let Some(family) = family.aggregate() else { return Ok(false) };
         let mut dimensions = r.clone();
         let mut kept = 0;
@@ -125,7 +125,10 @@ impl Group {
     pub fn aggregate_id(tenant: &Tenant, member: &[u8]) -> Option<GroupId> {
         let mut w = Writer::onto(Vec::with_capacity(member.len()));
         let has_aggregate = Group::encode_aggregate(member, &mut w).ok()?;
-        has_aggregate.then(|| GroupId::from_encoded(&mut GroupId::hasher(tenant), &w.into_bytes()))
+        if !has_aggregate {
+            return None;
+        }
+        Some(GroupId::from_encoded(&mut GroupId::hasher(tenant), &w.into_bytes()))
     }
 }
 
@@ -137,7 +140,7 @@ impl DeltaSet {
         let mut set = self.without_aggregates();
         for (tenant, content) in &mut set.tenants {
             for layout_content in content.layouts.values_mut() {
-                let members = Vec::from_iter(layout_content.groups.keys().copied());
+                let members: Vec<_> = layout_content.groups.keys().copied().collect();
                 for member in members {
                     let member = &layout_content.groups[&member];
                     let Some(group) = member.group.aggregate() else { continue };

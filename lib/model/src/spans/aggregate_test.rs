@@ -51,13 +51,13 @@ proptest! {
     fn a_kept_label_has_the_value_that_it_has_in_the_member(member in groups()) {
         let Some(aggregate) = member.aggregate() else { return Ok(()) };
         let naming = Naming::default();
-        let of_member = naming.labels(&member);
-        let of_aggregate = naming.labels(&aggregate);
+        let member_labels = naming.labels(&member);
+        let aggregate_labels = naming.labels(&aggregate);
         for label in aggregate.family.kept_labels() {
-            prop_assert_eq!(of_aggregate.get(label), of_member.get(label), "{}", label);
+            prop_assert_eq!(aggregate_labels.get(label), member_labels.get(label), "{}", label);
         }
-        prop_assert_eq!(of_aggregate.get("service_version"), None);
-        prop_assert_eq!(of_aggregate.get("span_name"), None);
+        prop_assert_eq!(aggregate_labels.get("service_version"), None);
+        prop_assert_eq!(aggregate_labels.get("span_name"), None);
     }
 }
 
@@ -88,10 +88,10 @@ fn a_set_gets_the_sum_of_the_members_once() {
         let content = GroupContent { group, windows: [(end, delta)].into() };
         members.tenant(&tenant).layout(layout.id(), &layout).add(id, content);
     }
-    let all = members.clone().with_aggregates();
-    let groups = &all.tenants[&tenant].layouts[&layout.id()].groups;
+    let set = members.clone().with_aggregates();
+    let groups = &set.tenants[&tenant].layouts[&layout.id()].groups;
     let aggregate = member("a").aggregate().unwrap().id(&tenant);
     assert_eq!((groups.len(), &groups[&aggregate].windows[&end]), (3, &sum));
-    assert_eq!(all.clone().with_aggregates(), all);
-    assert_eq!(all.without_aggregates(), members);
+    assert_eq!(set.clone().with_aggregates(), set);
+    assert_eq!(set.without_aggregates(), members);
 }

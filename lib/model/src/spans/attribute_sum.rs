@@ -27,8 +27,8 @@ pub struct AttributeSum {
 impl AttributeSum {
     /// The attributes on which the group of a span depends. They may repeat.
     pub fn grouping_attributes(&self) -> impl Iterator<Item = &str> {
-        let of_filters =
+        let filter_keys =
             self.keep.iter().chain(&self.drop).flat_map(|filter| filter.attributes.keys());
-        self.labels.iter().chain(of_filters).map(String::as_str)
+        self.labels.iter().chain(filter_keys).map(String::as_str)
     }
 }

@@ -24,7 +24,8 @@ pub struct Delta {
     pub buckets: Vec<(u16, u64)>,
 }
 
-/// A bucket's number of spans shares a byte with its position, up to this number.
+/// The greatest number of spans in a bucket that is encoded in the same integer as the bucket's
+/// position. Larger numbers need a second integer.
 const MAX_INLINE_SPANS: u64 = 4;
 const TOO_LARGE: DecodeError = DecodeError::Bad("delta: a number is too large");
 
@@ -55,8 +56,8 @@ impl Delta {
         self.buckets.sort_by_key(|(bucket, _)| *bucket);
     }
 
-    /// The weight that divides all numbers, as it does if all spans had the same one. Encodings
-    /// store it once.
+    /// Returns the weight per span if it divides the count, the sum and all buckets, as it does if
+    /// all spans had the same weight. Encodings then store it once.
     pub fn common_weight(&self) -> Option<u64> {
         let weight = self.count.checked_div(self.spans).filter(|weight| *weight > 0)?;
         let divides = weight * self.spans == self.count
@@ -65,7 +66,8 @@ impl Delta {
         divides.then_some(weight)
     }
 
-    /// The units of each fine bucket that has any, with the duration that stands for its spans.
+    /// Returns, for each non-empty fine bucket, the duration in nanoseconds that stands for its
+    /// spans, and the sum of their weights.
     pub fn durations(&self, layout: &Layout) -> impl Iterator<Item = (u64, u64)> {
         self.buckets
             .iter()

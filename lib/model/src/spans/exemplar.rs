@@ -21,7 +21,8 @@ pub struct SpanIds {
     pub span: [u8; 8],
 }
 
-/// A span, with what is needed to find it. The greater of two exemplars is the one to keep.
+/// An example span: its duration, its end time, and the ids by which a tracing backend finds it.
+/// The greater of two exemplars is the one to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Exemplar {
     pub duration_ns: u64,
@@ -39,16 +40,16 @@ pub type ExemplarsByGroup = BTreeMap<Tenant, BTreeMap<GroupId, Exemplars>>;
 const MINUTE_MS: i64 = 60_000;
 
 impl SpanIds {
-    /// `None` if an id consists of zeros, which OpenTelemetry defines as invalid.
+    /// Returns the ids, or `None` if one consists of zeros, which OpenTelemetry defines as invalid.
     pub fn new(trace: [u8; 16], span: [u8; 8]) -> Option<Self> {
         (trace != [0; 16] && span != [0; 8]).then_some(SpanIds { trace, span })
     }
 }
 
 impl Exemplar {
-    /// An exemplar that is the greater the lower the id of a call is. `ids` are those of the client
-    /// span, which the server span has as its parent. So the edges of caller and callee choose the
-    /// same call without talking to each other. Its duration means nothing.
+    /// Builds the exemplar of a call, for which a lower span id ranks higher. `ids` are those of
+    /// the client span, which the server span has as its parent. So the edges of caller and callee
+    /// choose the same call without talking to each other. Its duration means nothing.
     pub fn for_call(ids: SpanIds, end_ms: i64) -> Self {
         Exemplar { duration_ns: !u64::from_be_bytes(ids.span), end_ms, ids }
     }
@@ -192,30 +193,32 @@ mod tests {
         })
     }
 
-    fn of(all: &[Exemplar]) -> Exemplars {
+    fn exemplars_from(spans: &[Exemplar]) -> Exemplars {
         let mut exemplars = Exemplars::default();
-        all.iter().for_each(|exemplar| exemplars.add(*exemplar));
+        for exemplar in spans {
+            exemplars.add(*exemplar);
+        }
         exemplars
     }
 
     proptest! {
         #[test]
-        fn merging_in_any_order_and_repeatedly_gives_the_same(all in vec(exemplar(), 0..20), cut in 0..20usize) {
-            let expected = of(&all);
-            let (first, second) = all.split_at(cut.min(all.len()));
-            let mut merged = of(second);
-            merged.merge(&of(first));
+        fn merging_in_any_order_and_repeatedly_gives_the_same(spans in vec(exemplar(), 0..20), cut in 0..20usize) {
+            let expected = exemplars_from(&spans);
+            let (first, second) = spans.split_at(cut.min(spans.len()));
+            let mut merged = exemplars_from(second);
+            merged.merge(&exemplars_from(first));
             merged.merge(&expected);
             prop_assert_eq!(&merged, &expected);
             for (minute_ms, slowest) in expected.iter() {
-                let same = all.iter().filter(|exemplar| exemplar.minute_ms() == minute_ms);
+                let same = spans.iter().filter(|exemplar| exemplar.minute_ms() == minute_ms);
                 prop_assert_eq!(same.map(|exemplar| exemplar.duration_ns).max(), Some(slowest.duration_ns));
             }
         }
 
         #[test]
-        fn encoding_round_trips(all in vec(vec(exemplar(), 0..5), 0..4)) {
-            let groups: BTreeMap<_, _> = (0..).map(GroupId).zip(all.iter().map(|all| of(all))).collect();
+        fn encoding_round_trips(spans in vec(vec(exemplar(), 0..5), 0..4)) {
+            let groups: BTreeMap<_, _> = (0..).map(GroupId).zip(spans.iter().map(|group| exemplars_from(group))).collect();
             let by_group = ExemplarsByGroup::from([(Tenant::default(), groups)]);
             prop_assert_eq!(decode_exemplars(&encode_exemplars(&by_group)), Ok(by_group));
         }

@@ -8,7 +8,6 @@ use ts_rs::TS;
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::spans::amount::Amount;
-use crate::spans::model_calls::ModelTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
@@ -39,13 +38,26 @@ pub enum Family {
     Model(ModelTime),
 }
 
+/// What the histogram of a [`Family::Model`] measures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ModelTime {
+    /// The duration of a call.
+    Call,
+    /// The time to the first token of a streamed response.
+    FirstToken,
+    /// The average time for one output token of a call.
+    OutputToken,
+}
+
 /// The aspect of a group's deltas that a metric shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric {
     Calls,
-    /// The three parts of the latency histogram.
+    /// The `_count` series of the latency histogram.
     Count,
+    /// The `_sum` series of the latency histogram.
     Sum,
+    /// The `_bucket` series of the latency histogram.
     Buckets,
     /// The latency as one native histogram, in seconds. Only a query that has its exact name gets
     /// it.
@@ -147,8 +159,8 @@ impl Family {
     pub const VOLATILE: [Family; 4] =
         [Family::Instances, Family::Dependencies, Family::Inbound, Family::Otlp];
 
-    /// `None` unless the name consists of `a-z`, `0-9` and `_`, and gives a metric name that no
-    /// family of release 0.1.0 has.
+    /// Returns the family of the attribute sum with this name. `None` unless the name consists of
+    /// `a-z`, `0-9` and `_`, and gives a metric name that no family of release 0.1.0 has.
     pub fn sum(name: &str) -> Option<Self> {
         let is_word = name
             .bytes()
@@ -157,8 +169,10 @@ impl Family {
             Family::Model(_) => family.key() == name,
             _ => matches!(name.strip_prefix(family.infix()), Some("calls" | "seen_spans")),
         });
-        (is_word && (1..=Self::MAX_NAME_BYTES).contains(&name.len()) && !is_taken)
-            .then(|| Family::Sum(name.into()))
+        if !is_word || !(1..=Self::MAX_NAME_BYTES).contains(&name.len()) || is_taken {
+            return None;
+        }
+        Some(Family::Sum(name.into()))
     }
 
     /// The metrics that are listed for the family's groups.

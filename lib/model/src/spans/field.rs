@@ -3,12 +3,10 @@
 
 use std::borrow::Cow;
 
-use crate::spans::family::Family;
-use crate::spans::group::Group;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field<'a> {
-    /// The metric family, whose value is its [key](Family::key). This field becomes no label.
+    /// The metric family, whose value is its [key](crate::Family::key). This field becomes no
+    /// label.
     Family,
     Service,
     SpanName,
@@ -18,7 +16,7 @@ pub enum Field<'a> {
     Dimension(&'a str),
     /// An external label of the edge, with its name.
     External(&'a str),
-    /// A label of a group of [`Family::Otlp`], which is never renamed.
+    /// A label of a group of [`Family::Otlp`](crate::Family::Otlp), which is never renamed.
     Label(&'a str),
 }
 
@@ -63,25 +61,6 @@ impl<'a> Field<'a> {
                 dimension.or(label).or(name.strip_prefix(EXTERNAL).map(Field::External))?
             }
         })
-    }
-}
-
-impl Group {
-    /// All fields of the group with their values.
-    pub fn fields(&self) -> impl Iterator<Item = (Field<'_>, &str)> {
-        let is_of_spans = self.family == Family::Spans;
-        let has_status = self.family.has_kind_and_status();
-        let own = [
-            (!is_of_spans).then_some((Field::Family, self.family.key())),
-            Some((Field::Service, self.service.as_str())),
-            self.family.has_span_name().then_some((Field::SpanName, &self.span_name)),
-            has_status.then_some((Field::Kind, self.kind.name())),
-            has_status.then_some((Field::Status, self.status.name())),
-        ];
-        let field = if self.family == Family::Otlp { Field::Label } else { Field::Dimension };
-        let dimensions = self.dimensions.iter().map(move |(name, value)| (field(name), value));
-        let external = self.external.iter().map(|(name, value)| (Field::External(name), value));
-        own.into_iter().flatten().chain(dimensions).chain(external)
     }
 }
 

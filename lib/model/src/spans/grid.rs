@@ -63,7 +63,8 @@ pub(crate) fn bound_ns(index: i32) -> u64 {
 /// among them.
 const SELECTING_BITS: u32 = 4;
 
-/// For each entry, the number of bounds below its shortest duration.
+/// A lookup table from the highest bits of a duration to the number of the grid's bounds below the
+/// shortest duration with those bits.
 static BOUNDS_BELOW: [u16; 64 << SELECTING_BITS] = {
     let mut table = [0; 64 << SELECTING_BITS];
     let mut entry = 0;

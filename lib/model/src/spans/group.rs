@@ -31,9 +31,9 @@ pub struct GroupId(pub u128);
 pub struct Group {
     pub family: Family,
     pub service: String,
-    /// Only the families of spans and of dependencies have a span name, and only
-    /// [some](Family::has_kind_and_status) have a kind and a status.
+    /// The span name. It is empty except in the families of spans and of dependencies.
     pub span_name: String,
+    /// The span kind. Only [some families](Family::has_kind_and_status) have a kind and a status.
     pub kind: SpanKind,
     pub status: StatusCode,
     /// The family's further labels, by attribute name. Attributes that neither the span nor its
@@ -41,6 +41,15 @@ pub struct Group {
     pub dimensions: Labels,
     /// The edge's own labels, such as its region.
     pub external: Labels,
+}
+
+/// The fields of an encoded [`Group`] that come before its labels.
+pub(crate) struct GroupHead<'a> {
+    pub(crate) family: Family,
+    pub(crate) service: &'a str,
+    pub(crate) span_name: &'a str,
+    pub(crate) kind: SpanKind,
+    pub(crate) status: StatusCode,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,9 +75,11 @@ pub enum StatusCode {
 
 /// The version of the group encoding: the first byte that is hashed.
 const GROUP_V1: u8 = 4;
-/// The number of bits of an id below its family, below its service, and below its placement.
+/// The number of bits of an id below its family.
 const BELOW_FAMILY: u32 = 120;
+/// The number of bits of an id below the hash of its service.
 const BELOW_SERVICE: u32 = 96;
+/// The number of bits of an id below its placement.
 const BELOW_PLACEMENT: u32 = 80;
 /// The number of bits below the two highest of the placement. Only these two differ between the
 /// label sets of a service.
@@ -79,6 +90,22 @@ impl Group {
         let mut w = Writer::new();
         self.encode(&mut w);
         GroupId::from_encoded(&mut GroupId::hasher(tenant), &w.into_bytes())
+    }
+
+    /// All fields of the group with their values.
+    pub fn fields(&self) -> impl Iterator<Item = (Field<'_>, &str)> {
+        let has_status = self.family.has_kind_and_status();
+        let own = [
+            (self.family != Family::Spans).then_some((Field::Family, self.family.key())),
+            Some((Field::Service, self.service.as_str())),
+            self.family.has_span_name().then_some((Field::SpanName, &self.span_name)),
+            has_status.then_some((Field::Kind, self.kind.name())),
+            has_status.then_some((Field::Status, self.status.name())),
+        ];
+        let field = if self.family == Family::Otlp { Field::Label } else { Field::Dimension };
+        let dimensions = self.dimensions.iter().map(move |(name, value)| (field(name), value));
+        let external = self.external.iter().map(|(name, value)| (Field::External(name), value));
+        own.into_iter().flatten().chain(dimensions).chain(external)
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -96,13 +123,11 @@ impl Group {
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (family, [service, span_name], kind, status) = Self::read_head(r)?;
-        let service = service.into();
-        let span_name = span_name.into();
+        let GroupHead { family, service, span_name, kind, status } = Self::read_head(r)?;
         Ok(Group {
             family,
-            service,
-            span_name,
+            service: service.into(),
+            span_name: span_name.into(),
             kind,
             status,
             dimensions: Labels::decode(r)?,
@@ -110,18 +135,16 @@ impl Group {
         })
     }
 
-    /// Reads what comes before the labels. The texts are the service and the span name.
-    pub(crate) fn read_head<'a>(
-        r: &mut Reader<'a>,
-    ) -> Result<(Family, [&'a str; 2], SpanKind, StatusCode), DecodeError> {
+    pub(crate) fn read_head<'a>(r: &mut Reader<'a>) -> Result<GroupHead<'a>, DecodeError> {
         let family = Family::decode(r)?;
-        let texts = [r.str()?, if family.has_span_name() { r.str()? } else { "" }];
+        let service = r.str()?;
+        let span_name = if family.has_span_name() { r.str()? } else { "" };
         let (kind, status) = if family.has_kind_and_status() {
             (SpanKind::decode(r)?, StatusCode::decode(r)?)
         } else {
             Default::default()
         };
-        Ok((family, texts, kind, status))
+        Ok(GroupHead { family, service, span_name, kind, status })
     }
 
     /// Passes the [fields](Self::fields) of an encoded group that have a value to `take`, without
@@ -131,7 +154,7 @@ impl Group {
         mut take: impl FnMut(Field<'a>, &'a str),
     ) -> Result<Family, DecodeError> {
         let r = &mut Reader::new(encoded);
-        let (family, [service, span_name], kind, status) = Self::read_head(r)?;
+        let GroupHead { family, service, span_name, kind, status } = Self::read_head(r)?;
         for (field, value) in [(Field::Service, service), (Field::SpanName, span_name)] {
             if !value.is_empty() {
                 take(field, value);
@@ -141,8 +164,8 @@ impl Group {
             take(Field::Kind, kind.name());
             take(Field::Status, status.name());
         }
-        let of_dimension = if family == Family::Otlp { Field::Label } else { Field::Dimension };
-        Labels::read(r, |name, value| take(of_dimension(name), value))?;
+        let dimension_field = if family == Family::Otlp { Field::Label } else { Field::Dimension };
+        Labels::read(r, |name, value| take(dimension_field(name), value))?;
         Labels::read(r, |name, value| take(Field::External(name), value))?;
         Ok(family)
     }
@@ -209,7 +232,7 @@ impl GroupId {
         tag == Family::Services.tag() || tag == Family::Peers.tag()
     }
 
-    /// Whether it is the id of a group of this family. All sums count as one family.
+    /// Whether this id belongs to a group of `family`. All sums count as one family.
     pub fn is_of(self, family: &Family) -> bool {
         self.0 >> BELOW_FAMILY == u128::from(family.tag())
     }
@@ -220,7 +243,7 @@ impl GroupId {
     }
 }
 
-/// Keeps the bits of a number from `lowest` up to `end`, without that one.
+/// Keeps the bits `lowest..end` of a number, and clears all others.
 fn bits(number: u128, lowest: u32, end: u32) -> u128 {
     number & ((1 << end) - (1 << lowest))
 }
@@ -345,8 +368,8 @@ mod tests {
         let mut groups = company();
         groups.sort_by_cached_key(|group| group.id(&tenant));
         assert_eq!(groups.chunk_by(|a, b| a.family == b.family).count(), 4);
-        let runs = groups.chunk_by(|a, b| (&a.family, &a.service) == (&b.family, &b.service));
-        assert_eq!(runs.count(), 4 * 200);
+        let services = groups.chunk_by(|a, b| (&a.family, &a.service) == (&b.family, &b.service));
+        assert_eq!(services.count(), 4 * 200);
         for group in &groups {
             let is_among = |service| {
                 GroupId::range_of(&tenant, &group.family, service).contains(&group.id(&tenant))
@@ -362,7 +385,7 @@ mod tests {
         let groups = company();
         let shards = |is_wanted: &dyn Fn(&Group) -> bool| {
             let wanted = groups.iter().filter(|group| is_wanted(group));
-            BTreeSet::from_iter(wanted.map(|group| group.id(&tenant).shard(16))).len()
+            wanted.map(|group| group.id(&tenant).shard(16)).collect::<BTreeSet<_>>().len()
         };
         assert_eq!(shards(&|group| group.service == "7" && group.family.is_aggregate()), 1);
         assert_eq!(shards(&|group| group.service == "7" && !group.family.is_aggregate()), 4);
@@ -380,8 +403,9 @@ mod tests {
             dimensions: Labels::from_pairs([("number", number.to_string())]),
             ..Group::default()
         };
-        let shards = (0..1000).map(|number| counter(number).id(&Tenant::default()).shard(16));
-        assert_eq!(BTreeSet::from_iter(shards).len(), 16);
+        let shards: BTreeSet<_> =
+            (0..1000).map(|number| counter(number).id(&Tenant::default()).shard(16)).collect();
+        assert_eq!(shards.len(), 16);
     }
 
     #[test]

@@ -50,7 +50,10 @@ impl Layout {
         let ascending = bounds_ns.is_sorted_by(|a, b| a < b);
         let aligned = window_ms > 0 && 86_400_000 % window_ms == 0;
         let divides = |bound: &u64| GRID_NS.get(grid::bounds_below(*bound)) != Some(bound);
-        (ascending && aligned && bounds_ns.len() <= Self::MAX_BOUNDS).then(|| Layout {
+        if !ascending || !aligned || bounds_ns.len() > Self::MAX_BOUNDS {
+            return None;
+        }
+        Some(Layout {
             window_ms,
             dividing_ns: bounds_ns.iter().copied().filter(divides).collect(),
             bounds_ns: bounds_ns.into(),
@@ -108,11 +111,13 @@ impl Layout {
     /// its middle.
     pub fn classic_buckets(&self, bounds_ns: &[u64]) -> Vec<u16> {
         let mut below = 0;
-        let index = |middle: &u64| {
-            below += bounds_ns[below..].iter().take_while(|bound| *bound < middle).count();
-            below as u16
-        };
-        self.middles_ns().iter().map(index).collect()
+        self.middles_ns()
+            .iter()
+            .map(|middle| {
+                below += bounds_ns[below..].iter().take_while(|bound| *bound < middle).count();
+                below as u16
+            })
+            .collect()
     }
 
     fn fine(&self) -> &FineBuckets {
@@ -129,8 +134,10 @@ impl Layout {
                 [first / 2].into_iter().chain(inner).chain([last.saturating_add(1)]).collect();
             let lower_ns = [0].iter().chain(&bounds_ns);
             let upper_ns = bounds_ns.iter().chain([&last]);
-            let range = |(lower, upper): (&u64, &u64)| [lower / 1000, upper.div_ceil(1000)];
-            let ranges_us = lower_ns.zip(upper_ns).map(range).collect();
+            let ranges_us = lower_ns
+                .zip(upper_ns)
+                .map(|(lower, upper)| [lower / 1000, upper.div_ceil(1000)])
+                .collect();
             Arc::new(FineBuckets { bounds_ns, middles_ns, ranges_us })
         })
     }
@@ -219,8 +226,11 @@ mod tests {
             assert_eq!([layout.bucket(*bound), layout.bucket(bound + 1)], [bucket, bucket + 1]);
         }
         let classic = layout.classic_buckets(layout.bounds_ns());
-        let of = |ns| classic[usize::from(layout.bucket(ns))];
-        assert_eq!([0, 2_000_000, 2_000_001, 15_000_000_000, u64::MAX].map(of), [0, 0, 1, 15, 16]);
+        let classic_bucket = |ns| classic[usize::from(layout.bucket(ns))];
+        assert_eq!(
+            [0, 2_000_000, 2_000_001, 15_000_000_000, u64::MAX].map(classic_bucket),
+            [0, 0, 1, 15, 16]
+        );
     }
 
     #[test]
@@ -243,7 +253,7 @@ mod tests {
         let layout = Layout::new(1000, bounds.clone()).expect("ascends");
         let classic = layout.classic_buckets(&bounds);
         assert_eq!(
-            Vec::from_iter(bounds.iter().map(|ns| classic[usize::from(layout.bucket(*ns))])),
+            bounds.iter().map(|ns| classic[usize::from(layout.bucket(*ns))]).collect::<Vec<_>>(),
             [0, 1, 2, 3, 4, 5]
         );
     }

@@ -7,7 +7,8 @@ use crate::spans::group::Group;
 /// The attribute that marks a group which has lost labels. OpenTelemetry's SDKs use the same name.
 pub const OVERFLOW: &str = "otel.metric.overflow";
 
-/// The span name, or a dimension by the name of its attribute.
+/// A label that cardinality limits can remove from a group: the span name, or a dimension by the
+/// name of its attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LimitedLabel<'a>(pub &'a str);
 
@@ -27,7 +28,8 @@ impl<'a> LimitedLabel<'a> {
         if self == Self::SPAN_NAME { Field::SpanName } else { Field::Dimension(self.0) }
     }
 
-    /// Whether the limit `label_values` applies. A service can have, or call, thousands of pods.
+    /// Whether the limit `label_values` applies to this label. It does not to instances, peers and
+    /// hosts. A service can have, or call, thousands of pods.
     pub fn has_value_limit(self) -> bool {
         !matches!(self.0, INSTANCE | PEER | "host.name")
     }

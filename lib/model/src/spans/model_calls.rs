@@ -2,19 +2,8 @@
 
 use crate::spans::family::Family;
 
-/// What the histogram of a [`Family::Model`] measures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ModelTime {
-    /// The duration of a call.
-    Call,
-    /// The time to the first token of a streamed response.
-    FirstToken,
-    /// The average time for one output token of a call.
-    OutputToken,
-}
-
-/// Each kind is a metric of its own, since the tokens of the cache are a part of the input, and
-/// reasoning tokens a part of the output.
+/// A kind of tokens of a model call. Each kind is a metric of its own, since the tokens of the
+/// cache are a part of the input, and reasoning tokens a part of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
     Input,
@@ -41,9 +30,11 @@ impl ModelLabel {
     pub const RESPONSE_MODEL: &str = "gen_ai.response.model";
     pub const OPERATION: &str = "gen_ai.operation.name";
     pub const ENVIRONMENT: &str = "deployment.environment.name";
-    /// Only [`ModelTime::Call`] has these three.
+    /// The outcome of a call. Only groups of [`ModelTime::Call`](crate::ModelTime::Call) have it.
     pub const STATUS: &str = "status.code";
+    /// The type of a failed call's error. Only the groups with [`Self::STATUS`] have it.
     pub const ERROR_TYPE: &str = "error.type";
+    /// Why the model stopped. Only the groups with [`Self::STATUS`] have it.
     pub const FINISH_REASON: &str = "finish_reason";
     /// The dimensions that decide the price of a token.
     pub const OF_PRICES: [&str; 3] = [Self::PROVIDER, Self::REQUEST_MODEL, Self::RESPONSE_MODEL];
@@ -53,7 +44,7 @@ impl TokenKind {
     pub const ALL: [TokenKind; 5] =
         [Self::Input, Self::CacheRead, Self::CacheWrite, Self::Output, Self::Reasoning];
 
-    /// The name of its sum.
+    /// The name of the [`Family::Sum`] that counts this kind of tokens.
     pub fn name(self) -> &'static str {
         match self {
             TokenKind::Input => "input_tokens",
@@ -82,7 +73,7 @@ impl TokenKind {
 impl CostMetric {
     pub const ALL: [CostMetric; 2] = [CostMetric::Dollars, CostMetric::UnpricedTokens];
 
-    /// The sum whose metric name it has. No edge counts that sum.
+    /// The [`Family::Sum`] that gives this metric its name. No edge counts that sum.
     pub fn family(self) -> Family {
         Family::Sum(match self {
             CostMetric::Dollars => "model_cost_dollars".into(),

@@ -4,16 +4,17 @@
 //!
 //! If a span's label has the name of an external label, the external label keeps it and the span's
 //! becomes `exported_<name>`. Only the service always keeps its label, so a matcher on that label
-//! tells in which shards the groups are. The label [`JOB`] is kept in the same way where it is derived.
+//! tells in which shards the groups are. The label [`JOB`] is kept in the same way where it is
+//! derived.
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
 use crate::metadata::Metadata;
 use crate::spans::delta::SPAN_WEIGHT;
-use crate::spans::family::{Family, Metric};
+use crate::spans::family::{Family, Metric, ModelTime};
 use crate::spans::field::Field;
 use crate::spans::group::Group;
-use crate::spans::model_calls::{CostMetric, ModelTime, TokenKind};
+use crate::spans::model_calls::{CostMetric, TokenKind};
 
 /// The label that a Collector's exporters make of the service's namespace and name.
 pub const JOB: &str = "job";
@@ -51,10 +52,12 @@ impl Default for Naming {
 }
 
 impl Naming {
-    /// Writes all that release 0.1.0 knows, which lacks `has_job`.
+    /// Encodes the naming in the format of release 0.1.0, which lacks `has_job`.
     pub fn encode(&self, w: &mut Writer) {
         let Naming { calls, latency, unit_ns, service, span_name, kind, status, has_job: _ } = self;
-        [calls, latency, service, span_name, kind, status].into_iter().for_each(|name| w.str(name));
+        for name in [calls, latency, service, span_name, kind, status] {
+            w.str(name);
+        }
         w.varint(*unit_ns);
     }
 
@@ -99,8 +102,9 @@ impl Naming {
         self.has_job && label == JOB
     }
 
-    /// The group's labels but the derived [`JOB`], each with the index in [`Group::fields`] of the field that it holds.
-    /// They are the same for all groups that have values for the same fields.
+    /// Returns the group's labels except the derived [`JOB`], each with the index in
+    /// [`Group::fields`] of the field that it holds. They are the same for all groups that have
+    /// values for the same fields.
     pub fn label_fields(&self, group: &Group) -> Vec<(String, usize)> {
         let indexes: Vec<_> = (0..group.fields().count()).map(|index| index.to_string()).collect();
         let fields = group.fields().zip(&indexes);
@@ -124,8 +128,8 @@ impl Naming {
                 }
                 Field::Dimension(_) | Field::Label(_) => add(&mut labels, name, value),
                 Field::External(_) => {
-                    if let Some(of_span) = labels.remove(&name) {
-                        add(&mut labels, format!("{EXPORTED_PREFIX}{name}"), &of_span);
+                    if let Some(span_value) = labels.remove(&name) {
+                        add(&mut labels, format!("{EXPORTED_PREFIX}{name}"), &span_value);
                     }
                     labels.set(name, value);
                 }
@@ -136,17 +140,18 @@ impl Naming {
 
     /// The type and help text of the built-in metrics.
     pub fn metadata(&self) -> Vec<Metadata> {
-        let of = |metric: &String, kind: &str, help: String| {
-            let metric = metric.clone();
-            let kind = kind.into();
-            Metadata { metric, kind, help, unit: String::new() }
+        let describe = |metric: String, kind: &str, help: String| Metadata {
+            metric,
+            kind: kind.into(),
+            help,
+            unit: String::new(),
         };
         let unit = match self.unit_ns {
             1_000_000_000 => "seconds".into(),
             1_000_000 => "milliseconds".into(),
             ns => format!("units of {ns} ns"),
         };
-        let mut all = Vec::new();
+        let mut entries = Vec::new();
         let latency = |family| self.metric(family, Metric::Sum).trim_end_matches("_sum").to_owned();
         for (family, by) in &[
             (Family::Spans, ""),
@@ -154,13 +159,13 @@ impl Naming {
             (Family::Dependencies, " by dependency"),
             (Family::Model(ModelTime::Call), " to language models"),
         ] {
-            all.push(of(
-                &self.metric(family, Metric::Calls),
+            entries.push(describe(
+                self.metric(family, Metric::Calls),
                 "counter",
                 format!("Number of calls{by}, counted by their spans."),
             ));
-            all.push(of(
-                &latency(family),
+            entries.push(describe(
+                latency(family),
                 "histogram",
                 format!("Duration of calls{by} in {unit}."),
             ));
@@ -169,23 +174,23 @@ impl Naming {
             (Family::Model(ModelTime::FirstToken), "Time to the first token"),
             (Family::Model(ModelTime::OutputToken), "Time per output token"),
         ] {
-            all.push(of(
-                &latency(family),
+            entries.push(describe(
+                latency(family),
                 "histogram",
                 format!("{what} of model calls in {unit}."),
             ));
         }
-        all.push(of(
-            &self.metric(&Family::Inbound, Metric::Calls),
+        entries.push(describe(
+            self.metric(&Family::Inbound, Metric::Calls),
             "counter",
             "Number of server spans that have a parent.".into(),
         ));
         let tokens = TokenKind::ALL.map(|kind| (kind.family(), kind.help()));
         let costs = CostMetric::ALL.map(|metric| (metric.family(), metric.help()));
         for (family, help) in tokens.into_iter().chain(costs) {
-            all.push(of(&self.metric(&family, Metric::Total), "counter", help.into()));
+            entries.push(describe(self.metric(&family, Metric::Total), "counter", help.into()));
         }
-        all
+        entries
     }
 
     /// Whether the label may have been renamed because of a conflict. Which field it then holds
@@ -234,7 +239,7 @@ impl Naming {
             Field::Label(name) => label.strip_suffix(name),
             Field::Dimension(name) | Field::External(name) => {
                 let mut ends = name.chars().rev().zip(label.chars().rev());
-                let may_fit = ends.all(|(of_name, of_label)| label_char(of_name) == of_label);
+                let may_fit = ends.all(|(in_name, in_label)| label_char(in_name) == in_label);
                 if may_fit { label.strip_suffix(&self.label(field)) } else { None }
             }
         };
@@ -281,29 +286,24 @@ impl Naming {
         if !self.may_be_name(name) {
             return None;
         }
-        let built_in = Family::BUILT_IN.into_iter().find_map(|family| {
-            let metric = family
-                .metrics()
-                .iter()
-                .chain(family.unlisted_metrics())
-                .find(|metric| self.is_name_of(name, &family, **metric))?;
-            Some((family, *metric))
-        });
-        built_in.or_else(|| {
-            Some((
-                Family::sum(name.strip_prefix(self.prefix())?.strip_suffix("_total")?)?,
-                Metric::Total,
-            ))
-        })
+        for family in Family::BUILT_IN {
+            let mut metrics = family.metrics().iter().chain(family.unlisted_metrics());
+            if let Some(metric) = metrics.find(|metric| self.is_name_of(name, &family, **metric)) {
+                return Some((family, *metric));
+            }
+        }
+        let sum = name.strip_prefix(self.prefix())?.strip_suffix("_total")?;
+        Some((Family::sum(sum)?, Metric::Total))
     }
 
-    /// Whether a name begins as those of span metrics do. Those of most stored series do not.
+    /// Whether a metric name has the prefix of span metrics. This quickly rules out most names of
+    /// stored series.
     pub fn may_be_name(&self, name: &str) -> bool {
         name.starts_with(self.prefix())
             || name.starts_with(self.latency.trim_end_matches("_milliseconds"))
     }
 
-    /// `bound_ns` is `None` for the bucket without an upper bound.
+    /// Formats a bucket's upper bound as the value of the label `le`. `None` gives `+Inf`.
     pub fn le(&self, bound_ns: Option<u64>) -> String {
         match bound_ns {
             Some(ns) => (ns as f64 / self.unit_ns as f64).to_string(),

@@ -37,7 +37,7 @@ pub struct ModelPrice {
     pub output: Option<f64>,
 }
 
-/// The check of a tenant's file refuses NaN.
+/// Equality is total, since the check of a tenant's file refuses NaN.
 impl Eq for ModelPrice {}
 
 /// The entries that apply to the calls of one model, the oldest first.
@@ -52,14 +52,16 @@ pub struct Prices<'a>(Vec<&'a ModelPrice>);
 pub struct Date(pub i64);
 
 impl PriceList {
-    /// The most entries of a tenant. Every edge gets them with the tenant registry.
+    /// The maximum number of a tenant's prices. Every edge gets them with the tenant registry.
     pub const MAX_ENTRIES: usize = 1000;
-    /// The most different dates. A query reads the tokens once more for each date in its range.
+    /// The maximum number of different dates in a price list. A query reads the tokens once more
+    /// for each date in its range.
     pub const MAX_DATES: usize = 100;
 
     /// Finds the prices of calls with these labels. The model that answered comes before the one
-    /// that was requested, an entry of the provider before others, and a name as it is before one without its date or its prefix. If the
-    /// entries of the best name begin at a date, the next name has the prices before it.
+    /// that was requested, an entry of the provider before others, and a name as it is before one
+    /// without its date or its prefix. If the entries of the best name begin at a date, the next
+    /// name has the prices before it.
     pub fn for_model(&self, provider: &str, requested: &str, answered: &str) -> Prices<'_> {
         let provider = provider.split('.').next().unwrap_or_default();
         let forms = |name| {
@@ -68,19 +70,22 @@ impl PriceList {
         };
         let mut found = Vec::<&ModelPrice>::new();
         for names in [answered, requested].map(forms) {
-            let of_provider = names.map(|name| format!("{provider}/{name}"));
-            for model in of_provider.iter().map(String::as_str).chain(names) {
+            let with_provider = names.map(|name| format!("{provider}/{name}"));
+            for model in with_provider.iter().map(String::as_str).chain(names) {
                 let known_from = found.first().map(|entry| entry.from);
                 let is_earlier = |entry: &ModelPrice| known_from.is_none_or(|at| entry.from < at);
-                found.extend(self.0.iter().filter(|of| of.model == model && is_earlier(of)));
+                found.extend(
+                    self.0.iter().filter(|entry| entry.model == model && is_earlier(entry)),
+                );
                 found.sort_by_key(|entry| entry.from);
             }
         }
         if found.is_empty() {
             // Libraries and price files have different names for providers, such as `x_ai` and `xai`.
             let names = [answered, requested].map(forms);
-            let is_named = |of: &&ModelPrice| {
-                of.model
+            let is_named = |entry: &&ModelPrice| {
+                entry
+                    .model
                     .split_once('/')
                     .is_some_and(|(_, name)| names.as_flattened().contains(&name))
             };
@@ -170,13 +175,17 @@ mod tests {
     use super::*;
 
     fn list(entries: &[(&str, Option<i64>, f64)]) -> PriceList {
-        let entry = |&(model, from, input): &(&str, Option<i64>, f64)| ModelPrice {
-            model: model.into(),
-            from: from.map(Date),
-            input,
-            ..ModelPrice::default()
-        };
-        PriceList(entries.iter().map(entry).collect())
+        PriceList(
+            entries
+                .iter()
+                .map(|&(model, from, input)| ModelPrice {
+                    model: model.into(),
+                    from: from.map(Date),
+                    input,
+                    ..ModelPrice::default()
+                })
+                .collect(),
+        )
     }
 
     #[test]

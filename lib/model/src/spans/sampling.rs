@@ -38,7 +38,7 @@ impl Sampling {
     }
 }
 
-/// The rates are checked with [`Weight::from_rate`], which rejects NaN.
+/// Equality is total, since the rates are checked with [`Weight::from_rate`], which rejects NaN.
 impl Eq for Sampling {}
 
 /// The number of calls that a span stands for, in units of 1/1024.
@@ -54,8 +54,8 @@ impl Weight {
     /// The most calls that one span can stand for.
     pub const MAX_CALLS: u32 = 1 << 20;
 
-    /// The weight for a probability up to 1, such as 0.1. A greater number means one in so many,
-    /// such as 10.
+    /// Returns the weight for a sampling rate. The rate is a probability up to 1, such as 0.1. A
+    /// greater number means one in so many, such as 10.
     pub fn from_rate(rate: f64) -> Result<Self, InvalidWeight> {
         let calls = if rate <= 1.0 { 1.0 / rate } else { rate };
         let is_valid = (1.0..=f64::from(Self::MAX_CALLS)).contains(&calls);
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn thresholds_give_the_weights_that_opentelemetry_defines() {
-        let of = |state: &str| {
+        let units_for = |state: &str| {
             Weight::from_trace_state(state.as_bytes()).map(|weight| weight.map(|weight| weight.0))
         };
         for (state, units) in [
@@ -91,13 +91,13 @@ mod tests {
             ("vendor=th:8, ot=rv:0123456789abcd;th:fd70a ,other=1", 102_398),
             ("ot=th:fffff", 1 << 30),
         ] {
-            assert_eq!(of(state), Some(Ok(units)), "{state}");
+            assert_eq!(units_for(state), Some(Ok(units)), "{state}");
         }
         for state in ["", "ot=", "ot=rv:0123456789abcd", "not=th:8", "ot=oth:8", "ot=p:2,th:8"] {
-            assert_eq!(of(state), None, "{state}");
+            assert_eq!(units_for(state), None, "{state}");
         }
         for state in ["ot=th:", "ot=th:-8", "ot=th:8g", "ot=th:800000000000000", "ot=th:ffffff"] {
-            assert_eq!(of(state), Some(Err(InvalidWeight)), "{state}");
+            assert_eq!(units_for(state), Some(Err(InvalidWeight)), "{state}");
         }
     }
 

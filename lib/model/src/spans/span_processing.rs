@@ -25,11 +25,12 @@ pub struct SpanProcessing {
     pub replace: Vec<Replacement>,
     pub rename: Vec<Rename>,
     pub drop: Vec<SpanFilter>,
-    /// The attributes whose names match one of these [globs](Self::glob_pattern) are dimensions too.
+    /// [Globs](Self::glob_pattern) for the names of further attributes that become dimensions.
     pub dimension_globs: Vec<String>,
     /// The values of dimensions for the spans that lack their attributes.
     pub dimension_defaults: BTreeMap<String, String>,
-    /// The fields by which spans are not told apart: some of [`Self::EXCLUDABLE`].
+    /// The span fields that are dropped from all groups, so that spans are not told apart by them:
+    /// some of [`Self::EXCLUDABLE`].
     pub exclude_dimensions: Vec<String>,
 }
 
@@ -96,7 +97,8 @@ impl SpanProcessing {
         escaped.replace(r"\*\*", ".*").replace(r"\*", "[^.]*").replace(r"\?", "[^.]")
     }
 
-    /// Whether any of it is unknown to release 0.1.0.
+    /// Whether this span processing uses a feature that release 0.1.0 does not know, and so needs
+    /// format level 2.
     pub fn needs_level_2(&self) -> bool {
         !self.replace.is_empty()
             || !self.dimension_globs.is_empty()

@@ -11,7 +11,8 @@ use std::fmt;
 const DIGITS: usize = 14;
 const RANGE: u64 = 1 << (4 * DIGITS);
 
-/// The lowest randomness that is kept. A lower threshold keeps more.
+/// A sampling threshold: the lowest randomness of a trace that is kept. A lower threshold keeps
+/// more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Threshold(pub u64);
 
@@ -24,8 +25,8 @@ impl Threshold {
     /// The threshold that keeps nothing. It cannot be written into a trace state.
     pub const NEVER: Threshold = Threshold(RANGE);
 
-    /// The probability is rounded to four significant hexadecimal digits, as the Collector does:
-    /// 0.1 gives `e666`.
+    /// Returns the threshold that keeps traces with this probability. It is rounded to four
+    /// significant hexadecimal digits, as the Collector does: 0.1 gives `e666`.
     pub fn from_probability(probability: f64) -> Self {
         let kept = (probability.clamp(0.0, 1.0) * RANGE as f64) as u64;
         let unit = 1 << (4 * (kept.max(1).ilog2() / 4).saturating_sub(3));
@@ -37,10 +38,12 @@ impl Threshold {
         if digits.is_empty() {
             return None;
         }
-        let add =
-            |sum: u64, digit: &u8| Some(sum << 4 | u64::from(char::from(*digit).to_digit(16)?));
         let missing = DIGITS.checked_sub(digits.len())?;
-        Some(Threshold(digits.iter().try_fold(0, add)? << (4 * missing)))
+        let mut value = 0;
+        for digit in digits {
+            value = value << 4 | u64::from(char::from(*digit).to_digit(16)?);
+        }
+        Some(Threshold(value << (4 * missing)))
     }
 
     pub fn probability(self) -> f64 {
@@ -60,21 +63,22 @@ impl fmt::Display for Threshold {
 }
 
 impl<'a> TraceState<'a> {
-    /// The digits after `th:`, which may be malformed.
+    /// Returns the digits of the sampling threshold, which follow `th:`. They may be malformed.
     pub fn threshold_digits(self) -> Option<&'a [u8]> {
         self.own_values().find_map(|value| value.strip_prefix(b"th:"))
     }
 
-    /// The value of `rv:`, or else the last seven bytes of the trace id.
+    /// Returns the randomness of the trace: the value of `rv:`, or else the last seven bytes of its
+    /// id.
     #[inline]
     pub fn randomness(self, trace: [u8; 16]) -> u64 {
-        let of_id = u128::from_be_bytes(trace) as u64 % RANGE;
+        let from_id = u128::from_be_bytes(trace) as u64 % RANGE;
         if self.0.is_empty() {
-            return of_id;
+            return from_id;
         }
         let digits = self.own_values().find_map(|value| value.strip_prefix(b"rv:"));
         let stated = digits.filter(|digits| digits.len() == DIGITS).and_then(Threshold::parse);
-        stated.map_or(of_id, |stated| stated.0)
+        stated.map_or(from_id, |stated| stated.0)
     }
 
     /// The trace state of a span that has passed `threshold`. A higher threshold of an earlier
@@ -84,7 +88,7 @@ impl<'a> TraceState<'a> {
         let earlier = self.threshold_digits().and_then(Threshold::parse);
         let threshold = threshold.max(earlier.unwrap_or(Threshold::ALWAYS));
         let stated = (threshold < Threshold::NEVER).then(|| format!("th:{threshold}"));
-        let mut values = Vec::from_iter(stated.iter().flat_map(|stated| stated.bytes()));
+        let mut values: Vec<_> = stated.iter().flat_map(|stated| stated.bytes()).collect();
         let others = self.own_values().filter(|value| !value.starts_with(b"th:"));
         extend_list(&mut values, b';', others);
         // W3C wants a changed member at the front.
@@ -144,7 +148,10 @@ mod tests {
 
     #[test]
     fn a_valid_explicit_randomness_wins_over_the_trace_id() {
-        let of = |state: &str| TraceState(state.as_bytes()).randomness([0xff; 16]);
-        assert_eq!(["", "ot=rv:1", "ot=th:0;rv:00000000000007"].map(of), [RANGE - 1, RANGE - 1, 7]);
+        let randomness_for = |state: &str| TraceState(state.as_bytes()).randomness([0xff; 16]);
+        assert_eq!(
+            ["", "ot=rv:1", "ot=th:0;rv:00000000000007"].map(randomness_for),
+            [RANGE - 1, RANGE - 1, 7]
+        );
     }
 }

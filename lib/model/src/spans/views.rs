@@ -40,7 +40,7 @@ const SCHEMES: [(&str, &str); 3] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetricViews {
     pub names: MetricNames,
-    /// See [`Naming::has_job`].
+    /// True if the span metrics have the label `job`. See [`Naming::has_job`].
     pub has_job: bool,
     pub cutover: Cutover,
     pub prices: PriceList,
@@ -82,8 +82,8 @@ pub enum Cutover {
 }
 
 impl MetricNames {
-    /// The view in which this is the name of a metric. The tenant's own namespaces have only the
-    /// family of spans, since any counter could be taken for a sum there.
+    /// Returns the naming of the view that has a metric with this name. The tenant's own namespaces
+    /// have only the family of spans, since any counter could be taken for a sum there.
     pub fn naming_of(&self, name: &str) -> Option<Naming> {
         let mut views = self.views_in(|prefix| name.starts_with(prefix));
         let (naming, _) = views.find(|(naming, is_own)| {
@@ -92,7 +92,7 @@ impl MetricNames {
         Some(naming)
     }
 
-    /// All views. Those of the tenant's own namespaces come first.
+    /// Returns the namings of all views. Those of the tenant's own namespaces come first.
     pub fn namings(&self) -> impl Iterator<Item = Naming> {
         self.views_in(|_| true).map(|(naming, _)| naming)
     }
@@ -105,7 +105,8 @@ impl MetricNames {
         (naming.metric(&Family::Spans, Metric::Buckets) == buckets).then_some(naming)
     }
 
-    /// The views whose prefixes are wanted, each with whether its namespace is the tenant's own.
+    /// Returns the views whose metric name prefix passes `is_wanted`, each with whether its
+    /// namespace is the tenant's own.
     fn views_in(&self, is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = (Naming, bool)> {
         let own = self.namespaces.iter().map(|namespace| format!("{namespace}_"));
         let own = own.chain(self.bare.then(String::new)).map(|prefix| (prefix, true));
@@ -121,7 +122,7 @@ impl MetricNames {
                     unit_ns,
                     ..Naming::default()
                 };
-                if let Some(label) = self.span_name_label.as_ref().filter(|_| is_own) {
+                if is_own && let Some(label) = &self.span_name_label {
                     naming.span_name.clone_from(label);
                 }
                 if !is_own && prefix.starts_with(TEMPO) {

@@ -61,7 +61,8 @@ impl Duration {
         self.0
     }
 
-    /// Never saturates for a parsed duration.
+    /// The duration in nanoseconds. It saturates at `u64::MAX`, which a parsed duration never
+    /// reaches.
     pub fn as_ns(self) -> u64 {
         u64::try_from(self.0.as_nanos()).unwrap_or(u64::MAX)
     }

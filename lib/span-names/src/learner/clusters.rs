@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::column::Column;
 use crate::tokens::{Token, TokenKind, WILDCARD, tokens};
 
-/// The clustering ends after it has read so many cells.
+/// The maximum number of table cells that one clustering reads. It ends early at this limit.
 const MAX_CELLS: usize = 30_000_000;
-/// A cluster of one name needs so many spans.
+/// The minimum number of spans that a cluster needs to become a template.
 const MIN_SPANS_OF_LITERAL: u64 = 5;
 
 struct Row<'a> {
@@ -31,9 +31,9 @@ struct Table<'a> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Cluster {
     pub(super) word_wildcards: u64,
-    /// Whether it has a parameter, and is not a single name.
+    /// True if the cluster has a parameter, and is not a single name.
     pub(super) has_parameter: bool,
-    /// Whether one of its words has stood out among the values of a parameter.
+    /// True if one of the cluster's words has stood out among the values of a parameter.
     pub(super) is_outlier: bool,
 }
 
@@ -44,7 +44,9 @@ pub(super) fn clusters<'a>(
     let mut clusters = BTreeMap::<String, Cluster>::new();
     let mut open = tables(names);
     let mut cells = 0;
-    while let Some(mut table) = open.pop().filter(|_| cells < MAX_CELLS) {
+    while let Some(mut table) = open.pop()
+        && cells < MAX_CELLS
+    {
         let example = tokens(table.rows[0].name);
         cells += table.rows.len() * example.len();
         let columns = table.varying_columns(&example);
@@ -99,11 +101,13 @@ impl<'a> Table<'a> {
     fn varying_columns(&self, example: &[Token<'_>]) -> Vec<Column> {
         let first = &self.rows[0].texts;
         let varies = |at: &usize| self.rows.iter().any(|row| row.texts[*at] != first[*at]);
-        let column = |at: usize| {
-            let spans = self.rows.iter().map(|row| (row.texts[at], row.spans));
-            Column::new(at, example[at].kind, spans.collect())
-        };
-        (0..example.len()).filter(varies).map(column).collect()
+        (0..example.len())
+            .filter(varies)
+            .map(|at| {
+                let spans = self.rows.iter().map(|row| (row.texts[at], row.spans));
+                Column::new(at, example[at].kind, spans.collect())
+            })
+            .collect()
     }
 
     fn divide<K: Ord>(self, key: impl Fn(&Row<'_>) -> K) -> Vec<Table<'a>> {
@@ -120,8 +124,11 @@ impl<'a> Table<'a> {
 
 /// The position and the outliers of the last parameter that has any.
 fn last_outliers(parameters: &[Column]) -> Option<(usize, BTreeSet<u32>)> {
-    let outliers = |column: &Column| (column.position, BTreeSet::from_iter(column.outliers()));
-    parameters.iter().rev().map(outliers).find(|(_, outliers)| !outliers.is_empty())
+    parameters
+        .iter()
+        .rev()
+        .map(|column| (column.position, column.outliers().collect::<BTreeSet<_>>()))
+        .find(|(_, outliers)| !outliers.is_empty())
 }
 
 fn template(example: &[Token<'_>], parameters: &[Column]) -> (String, u64) {
@@ -130,6 +137,6 @@ fn template(example: &[Token<'_>], parameters: &[Column]) -> (String, u64) {
         tokens[parameter.position].text = WILDCARD;
     }
     let wildcards = tokens.iter().filter(|token| token.text == WILDCARD).zip(0..u64::BITS);
-    let of_words = wildcards.filter(|(token, _)| token.kind == TokenKind::Word);
-    (tokens.iter().map(|token| token.text).collect(), of_words.map(|(_, bit)| 1 << bit).sum())
+    let word_wildcards = wildcards.filter(|(token, _)| token.kind == TokenKind::Word);
+    (tokens.iter().map(|token| token.text).collect(), word_wildcards.map(|(_, bit)| 1 << bit).sum())
 }

@@ -4,36 +4,46 @@ use std::cmp::Reverse;
 
 use crate::tokens::TokenKind;
 
-/// So many different ids make a parameter. Status codes and versions are fewer.
+/// The number of different ids from which a position is a parameter. Status codes and versions are
+/// fewer.
 const MIN_IDS: usize = 20;
-/// Words make a parameter if so many were seen, and so many are estimated to exist. An API can have
-/// a hundred resources under one path.
+/// The number of different words that must have been seen at a position for it to be a parameter.
 const MIN_WORDS: usize = 50;
+/// The number of different words that must be estimated to exist at a position for it to be a
+/// parameter. An API can have a hundred resources under one path.
 const MIN_ESTIMATED_WORDS: usize = 250;
-/// The lower thresholds for a position at which similar names have a parameter.
+/// The number of different values that must have been seen at a position at which similar names
+/// have a parameter.
 const MIN_SUSPECTED_VALUES: usize = 12;
+/// The number of different words that must be estimated to exist at such a suspected parameter.
 const MIN_ESTIMATED_SUSPECTED_WORDS: usize = 100;
-/// The values are taken as literals if at most one in so many spans has brought a new one.
+/// The minimum number of spans for each value that was seen only once, at which the values of a
+/// position are taken as literals.
 const SPANS_PER_NEW_LITERAL: u64 = 10;
-/// A word that has more spans than all values beyond this rank together is a literal.
+/// The rank at which the tail of a column begins. A word that has more spans than the whole tail is
+/// a literal.
 const TAIL_RANK: usize = 32;
-/// So are the words above a drop in frequency that is so many times as steep as Zipf's law.
+/// The factor by which a drop in frequency must be steeper than Zipf's law for the words above it
+/// to be literals.
 const STEEP_DROP: f64 = 1.5;
-/// Frequencies are raised by so many standard deviations of the sampling before they are compared.
+/// The number of standard deviations of the sampling by which frequencies are raised before they
+/// are compared.
 const DEVIATIONS: f64 = 2.0;
 
 pub(super) struct Column {
     pub(super) position: usize,
     pub(super) kind: TokenKind,
-    /// Each value with its spans, the most frequent first.
+    /// The values at this position, each with its number of spans, the most frequent first.
     values: Vec<(u32, u64)>,
 }
 
 impl Column {
     pub(super) fn new(position: usize, kind: TokenKind, mut spans: Vec<(u32, u64)>) -> Self {
         spans.sort_unstable_by_key(|(value, _)| *value);
-        let total = |same: &[(u32, u64)]| (same[0].0, same.iter().map(|(_, spans)| spans).sum());
-        let mut values = Vec::from_iter(spans.chunk_by(|a, b| a.0 == b.0).map(total));
+        let mut values: Vec<_> = spans
+            .chunk_by(|a, b| a.0 == b.0)
+            .map(|same| (same[0].0, same.iter().map(|(_, spans)| spans).sum()))
+            .collect();
         values.sort_by_key(|(_, spans)| Reverse(*spans));
         Column { position, kind, values }
     }

@@ -10,7 +10,7 @@ use crate::{Template, TemplateChanges, TemplateState};
 fn sample(patterns: &[&str]) -> SampleOfService {
     let rng = &mut StdRng::seed_from_u64(1);
     let word = |number: u32| {
-        String::from_iter(number.to_string().bytes().map(|digit| char::from(digit + 49)))
+        number.to_string().bytes().map(|digit| char::from(digit + 49)).collect::<String>()
     };
     let mut sample = SampleOfService::default();
     for pattern in patterns.repeat(1000) {
@@ -25,7 +25,11 @@ fn sample(patterns: &[&str]) -> SampleOfService {
 
 fn learn(known: &mut ServiceTemplates, patterns: &[&str], in_use: &NamesInUse) -> Vec<String> {
     known.apply(propose(&sample(patterns), known).into_changes(known, in_use, 1 << 20, 0));
-    known.by_text.iter().map(|(text, of)| format!("{} {text}", of.state.name())).collect()
+    known
+        .by_text
+        .iter()
+        .map(|(text, template)| format!("{} {text}", template.state.name()))
+        .collect()
 }
 
 fn learned(patterns: &[&str]) -> Vec<String> {
@@ -125,7 +129,9 @@ fn a_template_is_not_divided_in_a_quiet_hour_or_if_a_rule_or_an_operator_needs_i
     let in_use = &NamesInUse { in_rules: ["/users/*".into()].into(), ..NamesInUse::default() };
     assert_eq!(learn(known, with_outlier, in_use), ["learned /users/*"]);
     assert_eq!(learn(&mut known.clone(), with_outlier, unused).len(), 2);
-    known.by_text.values_mut().for_each(|template| template.state = TemplateState::Pinned);
+    for template in known.by_text.values_mut() {
+        template.state = TemplateState::Pinned;
+    }
     assert_eq!(learn(known, with_outlier, unused), ["pinned /users/*"]);
 }
 
@@ -136,7 +142,10 @@ fn a_special_template_stays_if_the_general_one_does_not_fit() {
     let changes = |in_use| {
         propose(&sample(&["/users/WORD/orders/NUMBER"]), known).into_changes(known, &in_use, 0, 0)
     };
-    assert_eq!(Vec::from_iter(changes(NamesInUse::default()).removed), ["/users/al/orders/*"]);
+    assert_eq!(
+        changes(NamesInUse::default()).removed.into_iter().collect::<Vec<_>>(),
+        ["/users/al/orders/*"]
+    );
     let in_rules = ["/users/carol/orders/1".into()].into();
     assert!(changes(NamesInUse { in_rules, ..NamesInUse::default() }).is_empty());
 }

@@ -19,11 +19,11 @@ pub struct Proposal {
 /// The names on which dashboards and rules may depend. Some of them may be templates.
 #[derive(Debug, Default)]
 pub struct NamesInUse {
-    /// The names that a rule matches exactly.
+    /// The span names that a recording or alerting rule matches exactly.
     pub in_rules: BTreeSet<String>,
     /// The names that were already frequent some time ago.
     pub established: BTreeSet<String>,
-    /// Whether the learned templates do not apply yet, so that the names which they match go on.
+    /// True if the learned templates do not apply yet, so that the names which they match go on.
     pub is_only_proposed: bool,
 }
 
@@ -35,28 +35,32 @@ impl Proposal {
             Some(TemplateState::Kept) => cluster.has_parameter,
             Some(TemplateState::Pinned | TemplateState::Rejected) => false,
         });
-        let mut all = TemplateMatcher::new(known, true);
+        let mut matcher = TemplateMatcher::new(known, true);
         // In a quiet hour, a parameter has so few values that they look like literals.
         let may_divide = |general: &str, special: &Cluster| {
             known.by_text[general].state == TemplateState::Learned && special.is_outlier
         };
         clusters.retain(|text, cluster| {
-            all.find(text).is_none_or(|general| general == text || may_divide(general, cluster))
+            matcher.find(text).is_none_or(|general| general == text || may_divide(general, cluster))
         });
         for (text, cluster) in clusters.iter().filter(|(_, cluster)| cluster.has_parameter) {
-            all.add(text, cluster.word_wildcards);
+            matcher.add(text, cluster.word_wildcards);
         }
         // A single name needs a template only as an exception to another one.
-        clusters.retain(|text, cluster| cluster.has_parameter || all.find(text).is_some());
-        clusters.retain(|text, _| all.find_where(text, |of| is_frequent_value(text, of)).is_none());
+        clusters.retain(|text, cluster| cluster.has_parameter || matcher.find(text).is_some());
+        clusters.retain(|text, _| {
+            matcher.find_where(text, |general| is_frequent_value(text, general)).is_none()
+        });
 
-        let with_known = |(text, cluster): (&String, &Cluster)| {
+        let mut new = BTreeMap::new();
+        for (text, cluster) in &clusters {
             let known = known.by_text.get(text).filter(|known| known.state != TemplateState::Kept);
             let before = known.map(|known| known.word_wildcards);
             let after = cluster.word_wildcards | before.unwrap_or(0);
-            (Some(after) != before).then(|| (text.clone(), after))
-        };
-        let new = BTreeMap::from_iter(clusters.iter().filter_map(with_known));
+            if Some(after) != before {
+                new.insert(text.clone(), after);
+            }
+        }
         let new_matcher = matcher_of(&new);
         let learned = known.in_state(TemplateState::Learned).map(|(text, _)| text);
         let superseded = learned
@@ -68,8 +72,8 @@ impl Proposal {
         self.new.is_empty()
     }
 
-    /// Returns changes that add at most `free_bytes`. If the names in use do not fit, they add no
-    /// template.
+    /// Turns the proposal into changes of the templates that add at most `free_bytes`. If the names
+    /// in use do not fit, they add no template.
     pub fn into_changes(
         mut self,
         known: &ServiceTemplates,
@@ -81,9 +85,10 @@ impl Proposal {
         // A template that a rule names keeps its spans, and a name in use is kept in any case.
         self.new.retain(|text, _| {
             let is_in_use = in_use.has(text);
-            let general = known_matcher.find(text).filter(|general| general != text);
-            general
-                .map_or(text.contains(WILDCARD) || !is_in_use, |of| !in_use.in_rules.contains(of))
+            match known_matcher.find(text) {
+                Some(general) if general != text => !in_use.in_rules.contains(general),
+                _ => text.contains(WILDCARD) || !is_in_use,
+            }
         });
         let new_matcher = matcher_of(&self.new);
         // With the first template, `http.route` begins to rename spans too.
@@ -103,7 +108,7 @@ impl Proposal {
             }
         }
         // At a limit, the most general templates matter most.
-        let mut learned = Vec::from_iter(&self.new);
+        let mut learned: Vec<_> = self.new.iter().collect();
         learned.sort_by_key(|(text, _)| std::cmp::Reverse(text.matches(WILDCARD).count()));
         let learned = learned.into_iter().map(|(text, bits)| (text, TemplateState::Learned, *bits));
 
@@ -135,7 +140,9 @@ impl NamesInUse {
 
 fn matcher_of(templates: &BTreeMap<String, u64>) -> TemplateMatcher {
     let mut matcher = TemplateMatcher::default();
-    templates.iter().for_each(|(text, word_wildcards)| matcher.add(text, *word_wildcards));
+    for (text, word_wildcards) in templates {
+        matcher.add(text, *word_wildcards);
+    }
     matcher
 }
 
