@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 
 use bytes::Bytes;
-use thiserror::Error;
 use tributary_model::Tenant;
 use tributary_runtime::{Budget, Permit, Share};
 
+use crate::ingest_error::NoMemory;
 use crate::memory_limits::{LARGE_BYTES, MemoryLimits};
 use crate::metrics::ReceiverMetrics;
 
-/// One part in this many of the budget is reserved for small bodies.
+/// The budget reserves 1/8 of its memory for small bodies.
 const RESERVED_FRACTION: usize = 8;
 
 #[derive(Clone, Debug)]
@@ -26,18 +26,14 @@ pub struct BodyBudget {
     memory_limits: MemoryLimits,
     /// The bytes that large bodies must leave free for small ones.
     reserve_bytes: usize,
-    /// The size limit of one request.
+    /// The size limit of one request, in bytes.
     request_bytes: usize,
     /// The most bytes that one large body can ever get.
     pub(crate) max_body_bytes: usize,
-    /// The tenant of the bodies, if it has to leave capacity for others.
+    /// The tenant to whose fair share the bodies are limited. `None` if they may use the whole
+    /// budget.
     tenant: Option<Tenant>,
 }
-
-/// The budget has no capacity for more bytes at the moment.
-#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[error("the edge's memory for request bodies is full; try again")]
-pub struct NoMemory;
 
 /// A buffer that counts against the budget until it is dropped.
 struct ChargedBuffer {
@@ -46,7 +42,8 @@ struct ChargedBuffer {
 }
 
 impl BodyBudget {
-    /// `request_bytes` is the size limit of one request.
+    /// Creates a budget of `bytes` for all bodies. `request_bytes` is the size limit of one
+    /// request.
     pub fn new(
         bytes: usize,
         request_bytes: usize,
@@ -69,8 +66,8 @@ impl BodyBudget {
         }
     }
 
-    /// The size limit of a copy of a body that holds `held_bytes`. A larger one would be too large
-    /// as a request, or would never fit.
+    /// The maximum size in bytes of a copy of a body that already holds `held_bytes`. A larger one
+    /// would be too large as a request, or would never fit.
     pub fn largest_beside(&self, held_bytes: usize) -> usize {
         let usable_bytes = self.max_body_bytes / if self.tenant.is_some() { 2 } else { 1 };
         self.request_bytes.min(usable_bytes.saturating_sub(held_bytes))
@@ -170,9 +167,12 @@ mod tests {
     fn the_bodies_of_one_tenant_leave_half_of_the_budget() {
         let budget = BodyBudget::new(100, 10, Arc::default(), MemoryLimits::default());
         let fill = |budget: &BodyBudget| {
-            let body =
-                || Some(budget.permit()).and_then(|mut body| body.grow(10).is_ok().then_some(body));
-            Vec::from_iter(std::iter::from_fn(body))
+            std::iter::from_fn(|| {
+                let mut body = budget.permit();
+                body.grow(10).ok()?;
+                Some(body)
+            })
+            .collect::<Vec<_>>()
         };
         let [noisy, other] =
             ["noisy", "other"].map(|name| budget.with_share(Tenant::new(name).ok()));

@@ -63,9 +63,10 @@ pub trait Consumer: Send + Sync + 'static {
 #[must_use = "nothing is written until it is committed"]
 pub struct Prepared<'a, T = Option<PartialSuccess>> {
     /// The number of spans, data points, log records or profiles, including those that are not
-    /// stored. It is not known for a retry.
+    /// stored.
+    /// The count is not known for a retry.
     pub items: u64,
-    /// Whether some of them may not be valid protobuf.
+    /// True if some of the request's items may not be valid protobuf.
     pub has_invalid_items: bool,
     /// Whether the same request was accepted before, or is being committed. It is not forwarded
     /// again.
@@ -95,7 +96,7 @@ impl<'a, T: Send + 'a> Prepared<'a, T> {
         Prepared { items, has_invalid_items: false, is_retry: false, fingerprint: None, commit }
     }
 
-    /// Has `then` change the response, once the request is committed.
+    /// Transforms the response with `then`, once the request is committed.
     pub fn map<U>(self, then: impl FnOnce(T) -> U + Send + 'a) -> Prepared<'a, U> {
         let Prepared { items, has_invalid_items, is_retry, fingerprint, commit } = self;
         Prepared {

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tributary_model::{Encoding, Signal, Tenant};
 use tributary_otlp::{Converted, JsonError, convert_json};
 
-use crate::body_budget::{BodyBudget, NoMemory};
-use crate::ingest_error::IngestError;
+use crate::body_budget::BodyBudget;
+use crate::ingest_error::{IngestError, NoMemory};
 use crate::source_offsets::SourceOffset;
 
 /// An OTLP export request.
@@ -19,7 +19,7 @@ pub struct ExportRequest {
     /// clone is dropped.
     pub body: Bytes,
     /// The message as it arrived, if that was one gzip member of protobuf and the consumer wants
-    /// it. It counts with `body`.
+    /// it. Its memory is charged together with that of `body`.
     pub gzip: Option<Bytes>,
     /// The memory for the body, and for what a consumer makes of it. `None` has no limit.
     pub budget: Option<BodyBudget>,
@@ -30,7 +30,7 @@ pub struct ExportRequest {
     /// Where the request was read, if it comes from Kafka. The journal has it in one record with
     /// the counts.
     pub offset: Option<SourceOffset>,
-    /// Whether a destination takes the request.
+    /// True if the request is forwarded to at least one destination.
     pub is_forwarded: bool,
 }
 
@@ -86,14 +86,15 @@ impl ExportRequest {
         })
     }
 
-    /// The size limit of a changed copy of the body.
+    /// The maximum size of a changed copy of the body, in bytes.
     pub fn largest_copy(&self) -> usize {
         // The buffer of a decompressed body may be twice as large as its content.
         let held_bytes = 2 * (self.body.len() + self.gzip.as_ref().map_or(0, Bytes::len));
         self.budget.as_ref().map_or(usize::MAX, |budget| budget.largest_beside(held_bytes))
     }
 
-    /// Has `write` make a buffer of at most `bytes`, which counts against the request's budget.
+    /// Reserves `bytes` in the request's budget, and returns the buffer of at most that size that
+    /// `write` builds. The reservation lasts until the buffer is dropped.
     pub fn charged(
         &self,
         bytes: usize,
@@ -107,7 +108,8 @@ impl ExportRequest {
 }
 
 impl PartialSuccess {
-    /// One partial success that says all that these say.
+    /// Merges partial successes: adds up their rejected items, and joins their messages. `None` if
+    /// there are none.
     pub fn join(parts: impl IntoIterator<Item = Self>) -> Option<Self> {
         parts.into_iter().reduce(|first, second| PartialSuccess {
             rejected: first.rejected + second.rejected,

@@ -3,7 +3,11 @@
 use thiserror::Error;
 use tributary_access::OverLimit;
 
-use crate::body_budget::NoMemory;
+/// The error that the memory budget for request bodies has no capacity for more bytes at the
+/// moment.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+#[error("the edge's memory for request bodies is full; try again")]
+pub struct NoMemory;
 
 /// Why an edge rejected a request. Nothing in the request is counted.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -29,7 +33,8 @@ pub enum IngestError {
     Unfinished,
     #[error("the edge is stopping; try again")]
     Stopping,
-    /// Only a source gets this error, since receivers check the tenant themselves.
+    /// The tenant of a source, such as a Kafka topic, does not exist. Receivers never get this
+    /// error, since they check the tenant themselves.
     #[error(
         "the node does not know the source's tenant: create it, or wait until the node reaches a core"
     )]

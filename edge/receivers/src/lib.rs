@@ -28,10 +28,10 @@ mod remote_write;
 pub mod serving;
 mod source_offsets;
 
-pub use body_budget::{BodyBudget, BodyPermit, NoMemory};
+pub use body_budget::{BodyBudget, BodyPermit};
 pub use consumer::{Commit, Consumer, Context, Prepared};
 pub use export_request::{ExportRequest, PartialSuccess};
-pub use ingest_error::IngestError;
+pub use ingest_error::{IngestError, NoMemory};
 pub use memory_limits::{LARGE_BYTES, MemoryLimits};
 pub use metrics::ReceiverMetrics;
 pub use remote_write::{

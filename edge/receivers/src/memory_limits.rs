@@ -26,8 +26,9 @@ use std::sync::Arc;
 /// default.
 pub const LARGE_BYTES: usize = 2 << 20;
 
-/// Large bodies are rejected a quarter below the soft limit, but at most this many bytes below it.
-/// What they leave behind depends on their size, and not on that of the machine.
+/// The greatest margin below the soft limit at which large bodies are rejected, in bytes. The
+/// margin is otherwise a quarter of the soft limit. What such bodies leave behind depends on their
+/// size, and not on that of the machine.
 const MAX_MARGIN_BYTES: usize = 128 << 20;
 
 /// The soft and the hard limit of the process's memory, and a function that returns how much is in
@@ -64,7 +65,7 @@ impl MemoryLimits {
     }
 }
 
-/// No limits.
+/// The default has no limits.
 impl Default for MemoryLimits {
     fn default() -> Self {
         MemoryLimits { soft_bytes: usize::MAX, hard_bytes: usize::MAX, used_bytes: Arc::new(|| 0) }

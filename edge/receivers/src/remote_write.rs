@@ -24,14 +24,14 @@ pub trait WriteConsumer: Send + Sync + 'static {
 pub struct WriteRequest {
     pub tenant: Tenant,
     pub format: WriteFormat,
-    /// Whether `tributary ctl import` has sent it. It then takes no part in the elections of HA
-    /// pairs.
+    /// True if `tributary ctl import` has sent the request. It then takes no part in the elections
+    /// of HA pairs.
     pub is_import: bool,
-    /// Whether its series get the edge's external labels.
+    /// True if the request's series get the edge's external labels.
     pub adds_external_labels: bool,
     /// The message as it was sent, which is compressed.
     pub body: Bytes,
-    /// The memory of the request, which covers `body` so far.
+    /// The request's reservation in the memory budget, which so far covers only `body`.
     pub memory: Box<dyn Reservation>,
 }
 
@@ -39,7 +39,7 @@ pub struct WriteRequest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteFormat {
     pub is_version_2: bool,
-    /// vmagent prefers zstd to snappy.
+    /// True if the body is compressed with zstd, which vmagent prefers, and false for snappy.
     pub is_zstd: bool,
 }
 
@@ -49,14 +49,15 @@ pub trait Reservation: Send {
     fn raise_to(&mut self, total_bytes: usize) -> Result<(), IngestError>;
 }
 
-/// No limit, for tests and fuzz targets.
+/// A reservation without a limit, for tests and fuzz targets.
 impl Reservation for () {
     fn raise_to(&mut self, _: usize) -> Result<(), IngestError> {
         Ok(())
     }
 }
 
-/// What has become of the samples of a request that was read to its end.
+/// The result of a remote write request that was read to its end: how many samples were stored or
+/// deduplicated, and why others were rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteOutcome {
     pub stored: SampleCounts,

@@ -8,7 +8,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 /// forgotten.
 const MAX_PARTITIONS: usize = 4096;
 
-/// A message in a partition, or the end of a run of messages.
+/// The position of a message in a Kafka partition, or of the last of some consecutive messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourceOffset {
     /// A hash of the source's name, the topic and the partition's number.
@@ -24,7 +24,8 @@ pub struct SourceOffset {
 pub struct SourceOffsets(BTreeMap<u64, SourceOffset>);
 
 impl SourceOffset {
-    /// The end of a run that continues to `next`.
+    /// Returns the position after the messages up to `next` have followed this one: the offset of
+    /// `next`, with the later of both timestamps.
     #[must_use]
     pub fn followed_by(self, next: SourceOffset) -> Self {
         SourceOffset { time_ms: self.time_ms.max(next.time_ms), ..next }
@@ -51,7 +52,7 @@ impl SourceOffsets {
         end.is_some_and(|end| message.offset <= end.offset && message.time_ms <= end.time_ms)
     }
 
-    /// The end of a partition if it went on to `next`.
+    /// Returns what the end of a partition's counted messages becomes once `next` is counted.
     pub fn followed_by(&self, next: SourceOffset) -> SourceOffset {
         self.0.get(&next.partition).map_or(next, |end| end.followed_by(next))
     }

@@ -118,18 +118,15 @@ impl CorsRules {
     }
 
     fn allows_headers(&self, request_headers: &HeaderMap) -> bool {
+        if self.allows_any_header {
+            return true;
+        }
         let lists = request_headers.get_all(ACCESS_CONTROL_REQUEST_HEADERS);
-        self.allows_any_header
-            || lists.iter().flat_map(|list| list.as_bytes().split(|&byte| byte == b',')).all(
-                |name| {
-                    let name = name.trim_ascii();
-                    name.is_empty()
-                        || self
-                            .headers
-                            .iter()
-                            .any(|allowed| name.eq_ignore_ascii_case(allowed.as_bytes()))
-                },
-            )
+        let names = lists.iter().flat_map(|list| list.as_bytes().split(|&byte| byte == b','));
+        names.map(<[u8]>::trim_ascii).all(|name| {
+            name.is_empty()
+                || self.headers.iter().any(|allowed| name.eq_ignore_ascii_case(allowed.as_bytes()))
+        })
     }
 }
 

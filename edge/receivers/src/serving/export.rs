@@ -24,7 +24,7 @@ use crate::metrics::ReceiverMetrics;
 pub(crate) struct ExportHandler {
     /// The client of the connection that this clone serves.
     sender: Option<IpAddr>,
-    /// The activity of that connection.
+    /// The activity of the connection that this clone serves.
     activity: Option<Arc<ConnectionActivity>>,
     consumer: Arc<dyn Consumer>,
     pub(crate) context: Context,
@@ -33,7 +33,8 @@ pub(crate) struct ExportHandler {
     pub(crate) budget: BodyBudget,
 }
 
-/// A request that may be read: its origin, and the memory for its body.
+/// A request that has passed admission control, so that its body may be read: its origin, and the
+/// memory for its body.
 pub(crate) struct AdmittedRequest {
     signal: Signal,
     tenant: Tenant,
@@ -87,8 +88,10 @@ impl ExportHandler {
     fn caller(&self, headers: &HeaderMap, wanted: Permission) -> Result<Caller, Denied> {
         let Context { access, clock, .. } = &self.context;
         let now_ms = clock.now_ms();
-        let certificate =
-            self.activity.as_ref().map_or(Ok(None), |of| of.certificate_for(headers, now_ms))?;
+        let certificate = match &self.activity {
+            Some(activity) => activity.certificate_for(headers, now_ms)?,
+            None => None,
+        };
         access.authorize(self.keys, headers, certificate, wanted, now_ms)
     }
 

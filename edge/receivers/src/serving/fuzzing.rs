@@ -54,7 +54,7 @@ pub async fn unpack(
     let mut most_bytes = 0;
     let mut record_reserved = || most_bytes = metrics.bodies.used.get().max(most_bytes);
     let decoding = async {
-        let coding = Coding::from_http_headers(&HeaderMap::from_iter(headers))?;
+        let coding = Coding::from_http_headers(&headers.into_iter().collect::<HeaderMap>())?;
         let mut unpacker = Unpacker::new(coding, limit_bytes, None, &budget)?;
         for part in parts {
             unpacker.take(part).await?;

@@ -31,6 +31,7 @@ use tributary_runtime::Shutdown;
 use crate::consumer::{Consumer, Context};
 
 mod body;
+mod catch_panic;
 mod cors;
 mod export;
 #[cfg(feature = "testing")]

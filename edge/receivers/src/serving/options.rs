@@ -72,7 +72,7 @@ pub struct Timeouts {
     /// How long the edge waits for the first bytes of a connection, and for a complete HTTP/1
     /// request head, before it closes the connection.
     pub header: Duration,
-    /// A connection without a request for this long is closed.
+    /// How long a connection may go without a request before it is closed.
     pub idle: Duration,
     /// The maximum age of a connection, varied by up to 10 %. Clients then connect again, which
     /// spreads them over the edges behind a load balancer.

@@ -1,10 +1,14 @@
-//! The time limit for receiving a request's body.
+//! The time limits for receiving a request's body, and for discarding that of a rejected one.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
 use super::reject_reason::RejectReason;
+
+/// How long to read and discard the rest of a rejected request, so that the client can read the
+/// response.
+pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Limits the total time that the edge waits for the client. Time that the edge spends on its own
 /// work, or on waiting for a permit, does not count.

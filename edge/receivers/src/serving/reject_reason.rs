@@ -7,8 +7,7 @@ use thiserror::Error;
 use tonic::Code;
 use tributary_access::Denied;
 
-use crate::body_budget::NoMemory;
-use crate::ingest_error::IngestError;
+use crate::ingest_error::{IngestError, NoMemory};
 use crate::metrics::ReceiverMetrics;
 
 /// The maximum length of an error message to a client, in bytes. Only messages that quote the
@@ -45,7 +44,7 @@ pub(crate) enum RejectReason {
     Busy,
     #[error("the request body did not arrive within {limit:?}; try again")]
     Slow { limit: Duration },
-    /// The client is gone, so this message is never sent.
+    /// The client has reset the call or disconnected, so the message is never sent.
     #[error("the client cancelled the request")]
     Cancelled,
     #[error("an internal error occurred while handling this request; try again")]

@@ -14,7 +14,8 @@ use crate::export_request::PartialSuccess;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ExportResponse {
     pub(crate) signal: Signal,
-    /// Unset when everything was accepted, as OTLP requires.
+    /// The items that were rejected, or a warning. It is `None` when everything was accepted, as
+    /// OTLP requires.
     pub(crate) partial: Option<PartialSuccess>,
 }
 
@@ -26,7 +27,8 @@ impl ExportResponse {
         }
     }
 
-    /// The responses of all signals have the same field numbers and types.
+    /// Encodes the response as protobuf. The responses of all signals have the same field numbers
+    /// and types.
     fn protobuf(self) -> Vec<u8> {
         let partial_success = self.partial.map(|partial| ExportTracePartialSuccess {
             rejected_spans: i64::try_from(partial.rejected).unwrap_or(i64::MAX),
@@ -35,7 +37,8 @@ impl ExportResponse {
         ExportTraceServiceResponse { partial_success }.encode_to_vec()
     }
 
-    /// The JSON mapping of protobuf writes a 64-bit integer as a string.
+    /// Encodes the response as JSON, in which protobuf's mapping writes a 64-bit integer as a
+    /// string.
     fn json(self) -> String {
         let Some(PartialSuccess { rejected, message }) = self.partial else { return "{}".into() };
         let rejected_items = match self.signal {

@@ -1,10 +1,8 @@
 //! The state that the calls of both ports share.
 
 use std::net::IpAddr;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use futures::FutureExt;
 use http::HeaderMap;
 use tributary_access::{AllowedHosts, ConnectionActivity, Denied, KeyPolicy};
 use tributary_runtime::Shutdown;
@@ -12,7 +10,6 @@ use tributary_runtime::Shutdown;
 use super::cors::CorsRules;
 use super::export::ExportHandler;
 use super::options::{Options, Timeouts};
-use super::reject_reason::RejectReason;
 use super::remote_write::WriteHandler;
 use crate::metrics::ReceiverMetrics;
 
@@ -73,13 +70,4 @@ impl Service {
     pub(crate) fn metrics(&self) -> &ReceiverMetrics {
         self.export_handler.metrics()
     }
-}
-
-/// Runs a call, and turns a panic into a retryable error. The connection stays open.
-///
-/// An `async fn` would hold the call's future twice, for as long as the request lasts.
-pub(crate) fn catch_panic<T>(
-    call: impl Future<Output = Result<T, RejectReason>>,
-) -> impl Future<Output = Result<T, RejectReason>> {
-    AssertUnwindSafe(call).catch_unwind().map(|caught| caught.unwrap_or(Err(RejectReason::Panic)))
 }

@@ -44,7 +44,7 @@ pub struct Delay {
 
 impl RpcStatus {
     /// Describes a rejected request, with a retry delay if it is retryable.
-    pub(crate) fn of(reason: &RejectReason) -> Self {
+    pub(crate) fn from_reason(reason: &RejectReason) -> Self {
         let retry = reason.retry_after_s().map(|seconds| {
             let retry_delay = Some(Delay { seconds: seconds as i64, nanos: 0 });
             Any { type_url: RETRY_INFO.into(), value: RetryInfo { retry_delay }.encode_to_vec() }

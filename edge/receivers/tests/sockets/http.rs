@@ -678,7 +678,7 @@ async fn whole_requests_that_get_an_error_are_among_the_tenants_rejections() {
     }
     let rejected = access.current_use().remove("default").unwrap().rejected;
     let expected = [("request_invalid".to_owned(), 3), ("request_too_large".to_owned(), 1)];
-    assert_eq!(Vec::from_iter(rejected), expected);
+    assert_eq!(rejected.into_iter().collect::<Vec<_>>(), expected);
     assert_eq!(rig.metrics().bodies.used.get(), 0);
     rig.stop().await;
 }

@@ -609,8 +609,8 @@ async fn calls_without_bodies_are_limited_and_leave_ten_to_each_connection() {
 async fn a_request_with_too_many_header_fields_closes_its_connection() {
     let rig = Rig::start(Options::default()).await;
     let mut client = Http2Client::connect(rig.grpc).await;
-    let names = Vec::from_iter((0..129).map(|number| format!("x-{number}")));
-    let fields = Vec::from_iter(names.iter().map(|name| (name.as_str(), "")));
+    let names: Vec<_> = (0..129).map(|number| format!("x-{number}")).collect();
+    let fields: Vec<_> = names.iter().map(|name| (name.as_str(), "")).collect();
     let mut call = client.call(TRACES, &fields[..120]).await;
     call.send(&one_span(), true);
     assert_eq!(soon(call.answer()).await.code, Some(0));

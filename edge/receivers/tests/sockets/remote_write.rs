@@ -19,7 +19,7 @@ fn body(name: &str, count: usize, version: Version) -> Vec<u8> {
         let labels = Labels::from_pairs([("__name__", name), ("n", &number.to_string())]);
         (labels, vec![(NOW_S as i64 * 1000, 1.0.into())])
     });
-    encode_write_request(&Vec::from_iter(series), version)
+    encode_write_request(&series.collect::<Vec<_>>(), version)
 }
 
 async fn write(rig: &Rig, body: &[u8], version: Version) -> Reply {

@@ -8,9 +8,8 @@
 //! ```
 //!
 //! A received part counts against its connection's flow control window until it has been copied or
-//! decompressed, and is then released. The output counts against the [`BodyBudget`](crate::BodyBudget).
-//! So every
-//! buffered byte is counted in one of the two.
+//! decompressed, and is then released. The output counts against the
+//! [`BodyBudget`](crate::BodyBudget). So every buffered byte is counted in one of the two.
 
 mod coding;
 mod inflate;

@@ -8,15 +8,16 @@ use crate::body_budget::BodyPermit;
 use crate::serving::reject_reason::RejectReason;
 
 const INITIAL_CAPACITY_BYTES: usize = 4 << 10;
-/// Parts of at least this many bytes are kept without copying. A smaller part is copied, because it
-/// is a slice of the connection's read buffer: keeping it would keep the whole buffer (8 KiB or
+/// The size in bytes from which a part is kept without copying. A smaller part is copied, because
+/// it is a slice of the connection's read buffer: keeping it would keep the whole buffer (8 KiB or
 /// more) in memory, while only the part itself is counted.
 const MIN_UNCOPIED_BYTES: usize = 64 << 10;
-/// If the body's length was declared, the buffer grows to at most this many times the bytes
+/// The greatest factor by which the buffer of a body with a declared length may exceed the bytes
 /// received so far. A false length therefore costs little memory, and a true one needs only one or
 /// two allocations.
 const MAX_PREALLOCATION_FACTOR: usize = 16;
-/// Moving this many bytes into a larger buffer takes milliseconds, mostly for page faults.
+/// The size in bytes from which a buffer grows outside the async runtime. Moving that much takes
+/// milliseconds, mostly for page faults.
 const LONG_COPY_BYTES: usize = 4 << 20;
 /// The most bytes that a decoder writes in one step.
 const STEP_BYTES: usize = 256 << 10;

@@ -13,8 +13,8 @@ use crate::serving::reject_reason::RejectReason;
 
 pub(crate) struct Body {
     stream: BodyStream,
-    /// Protects the connection from eviction once the body has arrived completely. Set for export
-    /// requests only.
+    /// A guard that protects the connection from eviction once the body has arrived completely. Set
+    /// for export requests only.
     slot_guard: Option<SlotGuard>,
 }
 
@@ -109,15 +109,23 @@ impl BodyStream {
             // Trailers are ignored.
             BodyStream::Http2(MeteredStream { stream, .. }) => {
                 stream.data().await.transpose().map_err(|error| {
-                    let ours = error.is_library() && !error.is_io();
-                    if ours { incomplete_body(&error) } else { RejectReason::Cancelled }
+                    let is_protocol_error = error.is_library() && !error.is_io();
+                    if is_protocol_error {
+                        incomplete_body(&error)
+                    } else {
+                        RejectReason::Cancelled
+                    }
                 })
             }
             BodyStream::Http1(body) => {
                 while let Some(frame) = body.frame().await {
                     let frame = frame.map_err(|error| {
-                        let gone = error.is_incomplete_message() || error.is_closed();
-                        if gone { RejectReason::Cancelled } else { incomplete_body(&error) }
+                        let is_client_gone = error.is_incomplete_message() || error.is_closed();
+                        if is_client_gone {
+                            RejectReason::Cancelled
+                        } else {
+                            incomplete_body(&error)
+                        }
                     })?;
                     if let Ok(part) = frame.into_data() {
                         return Ok(Some(part));

@@ -56,8 +56,8 @@ enum Decoder {
 }
 
 impl Unpacker {
-    /// `declared_len` is the length of the body as sent, before decompression, if the client
-    /// declared it.
+    /// Creates the decoder of one body. `declared_len` is the length of the body as sent, before
+    /// decompression, if the client declared it.
     pub(crate) fn new(
         coding: Coding,
         limit_bytes: usize,

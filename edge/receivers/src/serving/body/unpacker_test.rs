@@ -109,12 +109,12 @@ async fn truncated_extended_and_corrupt_bodies_are_bad_data() {
 #[tokio::test]
 async fn a_decompression_bomb_is_decoded_only_up_to_the_limit() {
     // A decoder's state is counted in addition: at most the largest zstd window.
-    let all = LIMIT + (9 << 20);
-    let (budget, _) = budget(all);
+    let budget_bytes = LIMIT + (9 << 20);
+    let (budget, _) = budget(budget_bytes);
     for (coding, bomb) in forms(&vec![0; 16 * LIMIT]) {
         let refused = unpacked(coding, &[&bomb], &budget).await.unwrap_err();
         assert_eq!(refused, RejectReason::TooLarge { limit_bytes: LIMIT }, "{coding:?}");
-        assert_eq!(budget.free_bytes(), all);
+        assert_eq!(budget.free_bytes(), budget_bytes);
     }
     for (coding, just) in forms(&vec![0; LIMIT]) {
         let decoded = unpacked(coding, &[&just], &budget).await.unwrap();

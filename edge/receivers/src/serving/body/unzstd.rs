@@ -141,8 +141,8 @@ impl Unzstd {
             }
             // The size limit is reached: more input is accepted only if it produces no output.
             None => {
-                let mut one = [0; 1];
-                let mut buffer = OutBuffer::around(&mut one[..]);
+                let mut probe = [0; 1];
+                let mut buffer = OutBuffer::around(&mut probe[..]);
                 let hint = self.decoder.run(&mut input, &mut buffer);
                 if buffer.pos() > 0 {
                     return Err(output.too_large());
@@ -206,12 +206,12 @@ impl FrameHeader {
             2 => 4,
             _ => 8,
         };
-        let flow_control_bytes = usize::from(!is_single);
-        let wanted = flow_control_bytes + dictionary_bytes + content_bytes;
+        let window_descriptor_bytes = usize::from(!is_single);
+        let wanted = window_descriptor_bytes + dictionary_bytes + content_bytes;
         if rest.len() < wanted {
             return Ok(Err(wanted - rest.len()));
         }
-        let content = &rest[flow_control_bytes + dictionary_bytes..wanted];
+        let content = &rest[window_descriptor_bytes + dictionary_bytes..wanted];
         let mut wide = [0; 8];
         wide[..content_bytes].copy_from_slice(content);
         let content = match content_bytes {

@@ -28,8 +28,8 @@ impl<Open: Fn(Coding, u64) -> Result<Unpacker, RejectReason>> Unframer<Open> {
     }
 
     pub(crate) async fn take(&mut self, mut part: Bytes) -> Result<(), RejectReason> {
-        let of_prefix = part.len().min(PREFIX_BYTES - self.prefix_bytes);
-        let filled = self.prefix_bytes + of_prefix;
+        let new_prefix_bytes = part.len().min(PREFIX_BYTES - self.prefix_bytes);
+        let filled = self.prefix_bytes + new_prefix_bytes;
         part.copy_to_slice(&mut self.prefix[self.prefix_bytes..filled]);
         self.prefix_bytes = filled;
         if self.message.is_none() {

@@ -16,11 +16,12 @@ use tonic::{Code, Status};
 use tributary_model::{Encoding, Signal};
 
 use crate::serving::body::{Body, Coding, DecodedBody, Unpacker};
+use crate::serving::catch_panic::catch_panic;
 use crate::serving::http as otlp_http;
 use crate::serving::http::encoding_of;
 use crate::serving::read_timeout::BodyReadTimeout;
 use crate::serving::reject_reason::RejectReason;
-use crate::serving::service::{CallOutcome, Service, catch_panic};
+use crate::serving::service::{CallOutcome, Service};
 use crate::serving::status::RpcStatus;
 
 mod frame;
@@ -180,7 +181,7 @@ fn send_http_error(
 /// The head of an error response. OTLP clients retry a request only if the status contains
 /// RetryInfo.
 fn error_response(reason: &RejectReason) -> Response<()> {
-    let status = RpcStatus::of(reason);
+    let status = RpcStatus::from_reason(reason);
     let details =
         if status.details.is_empty() { Bytes::new() } else { status.encode_to_vec().into() };
     let mut response = Status::with_details(reason.code(), status.message, details).into_http();

@@ -4,7 +4,6 @@
 //! `google.rpc.Status`. Requests of remote write are passed on to their own handler.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use h2::server::SendResponse;
@@ -17,20 +16,18 @@ use tributary_model::{Encoding, Signal};
 use tributary_wal::injected_bugs::{self, InjectedBug};
 
 use crate::serving::body::{Body, Coding, DecodedBody};
+use crate::serving::catch_panic::catch_panic;
 use crate::serving::export::AdmittedRequest;
-use crate::serving::read_timeout::BodyReadTimeout;
+use crate::serving::read_timeout::{BodyReadTimeout, DISCARD_TIMEOUT};
 use crate::serving::reject_reason::RejectReason;
 use crate::serving::remote_write::{WRITE_PATHS, WriteHandler};
 use crate::serving::response::ExportResponse;
-use crate::serving::service::{CallOutcome, Service, catch_panic};
+use crate::serving::service::{CallOutcome, Service};
 use crate::serving::status::RpcStatus;
 
 mod tasks;
 
 const SUPPORTED_CONTENT_TYPES: &str = "application/x-protobuf or application/json";
-/// How long to read and discard the rest of a rejected request, so that the client can read the
-/// response.
-pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn answer_http1(
     service: &Arc<Service>,
@@ -218,7 +215,7 @@ async fn discard(mut body: Body, limit_bytes: usize) {
 
 /// An error response with a `google.rpc.Status` as its body.
 pub(crate) fn error_response(reason: &RejectReason, encoding: Encoding) -> Response<Bytes> {
-    let body = RpcStatus::of(reason).encode_as(encoding);
+    let body = RpcStatus::from_reason(reason).encode_as(encoding);
     let mut response = response(reason.http_status(), encoding, body);
     let headers = response.headers_mut();
     match reason {

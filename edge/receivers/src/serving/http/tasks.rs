@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use crate::serving::catch_panic::catch_panic;
 use crate::serving::reject_reason::RejectReason;
-use crate::serving::service::catch_panic;
 
 /// A set of spawned tasks. [`Tasks::join`] waits for them, and dropping the last handle aborts
 /// them.

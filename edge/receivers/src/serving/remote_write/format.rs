@@ -9,7 +9,8 @@ use crate::serving::reject_reason::RejectReason;
 const CONTENT_TYPES: &str = "application/x-protobuf, with proto=prometheus.WriteRequest for \
     remote write 1.0 or proto=io.prometheus.write.v2.Request for 2.0";
 
-/// A request without these headers is taken for version 1.0 with snappy, as in Prometheus.
+/// Reads the format of a request. One without these headers is version 1.0 with snappy, as in
+/// Prometheus.
 pub(super) fn from_headers(headers: &HeaderMap) -> Result<WriteFormat, RejectReason> {
     let header = |name: HeaderName| {
         headers.get(name).map_or("", |value| value.to_str().unwrap_or("not ASCII"))
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
 
     fn format(name: HeaderName, value: &'static str) -> Option<WriteFormat> {
-        from_headers(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))])).ok()
+        from_headers(&[(name, HeaderValue::from_static(value))].into_iter().collect()).ok()
     }
 
     #[test]

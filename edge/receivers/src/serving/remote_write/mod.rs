@@ -27,11 +27,10 @@ use tributary_prometheus::IMPORT_HEADER;
 use tributary_runtime::{Budget, Share};
 
 use super::body::{Body, Coding, DecodedBody, Unpacker};
-use super::http::DISCARD_TIMEOUT;
+use super::catch_panic::catch_panic;
 use super::options::Options;
-use super::read_timeout::BodyReadTimeout;
+use super::read_timeout::{BodyReadTimeout, DISCARD_TIMEOUT};
 use super::reject_reason::RejectReason;
-use super::service::catch_panic;
 use crate::body_budget::BodyBudget;
 use crate::consumer::Context;
 use crate::remote_write::{RemoteWriteMetrics, WriteConsumer, WriteOutcome, WriteRequest};
@@ -43,8 +42,8 @@ mod response;
 /// The paths of remote write: that of Prometheus, and that of Mimir.
 pub const WRITE_PATHS: [&str; 2] = ["/api/v1/write", "/api/v1/push"];
 
-/// The requests that one tenant may have in progress on a core's API port. Each holds one of the
-/// connections that queries need too.
+/// The maximum number of requests that one tenant may have in progress on a core's API port. Each
+/// holds one of the connections that queries need too.
 const MAX_API_REQUESTS: usize = 128;
 
 /// Answers the remote write requests of one process, on all its ports.
@@ -107,8 +106,10 @@ impl WriteHandler {
                 format!("{MAX_API_REQUESTS} requests of this tenant are in progress; try again");
             return self.refuse(&tenant, &Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message));
         };
-        let broken = |error: E| RejectReason::BadData(format!("the body is incomplete: {error}"));
-        let parts = parts.map_err(broken).fuse().boxed();
+        let parts = parts
+            .map_err(|error| RejectReason::BadData(format!("the body is incomplete: {error}")))
+            .fuse()
+            .boxed();
         self.answer(Incoming { tenant, headers, adds_external_labels: false, declared_len, parts })
             .await
     }
@@ -122,7 +123,8 @@ impl WriteHandler {
     ) -> Response<Bytes> {
         let headers = &head.headers;
         let declared_len = body.declared_len();
-        let parts = try_unfold((body, 0), next_part).fuse().boxed();
+        let parts =
+            try_unfold(PartReader { body, unreleased_bytes: 0 }, PartReader::next).fuse().boxed();
         self.answer(Incoming { tenant, headers, adds_external_labels: true, declared_len, parts })
             .await
     }
@@ -196,13 +198,19 @@ impl WriteHandler {
     }
 }
 
-/// Returns the next part of a body. `taken` is the size of the part before, which has been copied
-/// by now.
-async fn next_part(
-    (mut body, taken): (Body, usize),
-) -> Result<Option<(Bytes, (Body, usize))>, RejectReason> {
-    body.release(taken);
-    let Some(part) = body.next().await? else { return Ok(None) };
-    let taken = part.len();
-    Ok(Some((part, (body, taken))))
+/// The state of a stream of a body's parts.
+struct PartReader {
+    body: Body,
+    /// The size of the last part, which has been copied by the time the next one is asked for.
+    unreleased_bytes: usize,
+}
+
+impl PartReader {
+    /// Releases the last part, and returns the next one with the new state.
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, RejectReason> {
+        self.body.release(self.unreleased_bytes);
+        let Some(part) = self.body.next().await? else { return Ok(None) };
+        self.unreleased_bytes = part.len();
+        Ok(Some((part, self)))
+    }
 }

@@ -4,12 +4,13 @@ use crate::body_budget::BodyPermit;
 use crate::ingest_error::IngestError;
 use crate::remote_write::Reservation;
 
-/// A reservation grows by at least this many bytes, so that most series need not touch the budget.
+/// The minimum step by which a reservation grows, in bytes, so that most series need not touch the
+/// budget.
 const STEP_BYTES: usize = 64 << 10;
 
 pub(super) struct BodyReservation {
     pub(super) permit: BodyPermit,
-    /// The most that the budget gives to one request.
+    /// The most bytes that the budget gives to one request.
     pub(super) max_bytes: usize,
 }
 

@@ -52,8 +52,9 @@ impl From<RejectReason> for Refusal {
     }
 }
 
-/// `has_counts` adds the headers without which a sender of version 2.0 assumes that nothing was
-/// stored. They include the deduplicated samples, which the sender need not repeat either.
+/// Builds the response to a request that was read to its end. `has_counts` adds the headers without
+/// which a sender of version 2.0 assumes that nothing was stored. They include the deduplicated
+/// samples, which the sender need not repeat either.
 pub(super) fn outcome_response(outcome: WriteOutcome, has_counts: bool) -> Response<Bytes> {
     let WriteOutcome { stored, deduplicated, rejection } = outcome;
     let is_duplicate = stored.total() == 0 && deduplicated.total() > 0;

@@ -8,11 +8,11 @@ use tributary_runtime::{Budget, Permit};
 use crate::metrics::ReceiverMetrics;
 use crate::serving::options::Limits;
 
-/// The exports that each connection can have whatever the others do. The Collector's exporter makes
-/// this many at once by default.
+/// The number of concurrent exports that each connection is guaranteed. The Collector's exporter
+/// makes this many at once by default.
 const GUARANTEED_EXPORTS: usize = 10;
-/// The other calls of a connection. They get none of the shared ones, because a watch of the health
-/// needs no API key, and never ends.
+/// The maximum number of a connection's concurrent calls that are no exports. They get none of the
+/// shared slots, because a health watch needs no API key, and never ends.
 const MAX_OTHER_CALLS: usize = 10;
 
 #[derive(Clone)]
@@ -21,7 +21,7 @@ pub(super) struct CallLimiter {
     shared: Budget,
 }
 
-/// The calls of one connection.
+/// The slots for the concurrent calls of one connection.
 pub(super) struct ConnectionCalls {
     guaranteed: Budget,
     shared: Budget,

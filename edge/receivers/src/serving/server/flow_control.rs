@@ -32,7 +32,8 @@ pub(crate) struct FlowControlBudget {
 }
 
 impl FlowControlBudget {
-    /// A budget below the smallest grant is raised to it. Otherwise no client could connect.
+    /// Creates the budget. One below the smallest grant is raised to that, or no client could
+    /// connect.
     pub(crate) fn new(budget_bytes: usize, metrics: Arc<ReceiverMetrics>) -> Arc<Self> {
         let capacity = budget_bytes.max(MIN_GRANT_BYTES);
         Arc::new(FlowControlBudget {
@@ -61,7 +62,8 @@ impl FlowControlBudget {
         (self.bytes.capacity() / (2 * open)).clamp(MIN_GRANT_BYTES, MAX_GRANT_BYTES)
     }
 
-    /// Updates `short`, as if another `wanted` bytes were already taken.
+    /// Updates the signal `short`, which says that the budget is nearly used up, as if another
+    /// `wanted` bytes were already taken.
     fn update_shortage(&self, wanted: usize) {
         let free = self.bytes.free().saturating_sub(wanted);
         self.short.send_if_modified(|short| {
@@ -71,7 +73,8 @@ impl FlowControlBudget {
     }
 }
 
-/// The bytes granted to one connection. Released when it is dropped.
+/// The part of the flow control budget that is granted to one connection. Released when it is
+/// dropped.
 pub(crate) struct FlowControlGrant {
     budget: Arc<FlowControlBudget>,
     /// The bytes that the client may still send, or that have been received and not released yet.
@@ -99,7 +102,7 @@ pub(crate) struct FlowControlWindow {
 }
 
 impl FlowControlWindow {
-    fn of(target_bytes: usize) -> Self {
+    fn for_target(target_bytes: usize) -> Self {
         // The smallest grant is one byte larger than the smallest HTTP/2 window.
         let connection =
             if target_bytes <= MIN_GRANT_BYTES { MIN_HTTP2_WINDOW_BYTES } else { target_bytes };
@@ -123,7 +126,10 @@ impl FlowControlGrant {
         self.target_bytes = self.permit.amount();
         let frame = (self.target_bytes / 16).max(MIN_FRAME_BYTES);
         self.min_target_bytes = frame.max(MIN_GRANT_BYTES);
-        ConnectionSettings { window: FlowControlWindow::of(self.target_bytes), frame: frame as u32 }
+        ConnectionSettings {
+            window: FlowControlWindow::for_target(self.target_bytes),
+            frame: frame as u32,
+        }
     }
 
     /// Adapts the grant to the current fair share. `released` is the number of bytes that were
@@ -139,7 +145,7 @@ impl FlowControlGrant {
         let is_short = *self.budget.short.borrow();
         if share <= self.target_bytes / 2 || (is_short && share < self.target_bytes) {
             self.target_bytes = share;
-            return Some(FlowControlWindow::of(share));
+            return Some(FlowControlWindow::for_target(share));
         }
         if share >= 2 * self.target_bytes {
             let free = self.budget.bytes.free();
@@ -147,7 +153,7 @@ impl FlowControlGrant {
             let reached = share.min(self.permit.amount());
             if reached >= 2 * self.target_bytes {
                 self.target_bytes = reached;
-                return Some(FlowControlWindow::of(reached));
+                return Some(FlowControlWindow::for_target(reached));
             }
         }
         None

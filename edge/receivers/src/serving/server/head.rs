@@ -22,9 +22,10 @@ const ORG_ID: HeaderName = HeaderName::from_static("x-scope-orgid");
 const TENANT_ID: HeaderName = HeaderName::from_static("x-tenant-id");
 /// The longest path that is kept, in bytes. All paths that the edge serves are shorter.
 const MAX_PATH_BYTES: usize = 128;
-/// Enough for the longest API key with Basic authentication.
+/// The longest header value that is kept, in bytes. It is enough for the longest API key with Basic
+/// authentication.
 const MAX_VALUE_BYTES: usize = 512;
-/// Replaces values that are too long to be valid.
+/// The placeholder for a header value that is too long or ambiguous.
 const UNKNOWN: HeaderValue = HeaderValue::from_static("?");
 
 pub(super) fn trim_head<B>(request: Request<B>) -> Request<B> {
@@ -49,19 +50,22 @@ fn path(uri: &Uri) -> Uri {
     if path.len() > MAX_PATH_BYTES { Uri::default() } else { path.parse().unwrap_or_default() }
 }
 
-/// Copies the headers that are kept. Only the first value of a repeated header is used, but two
-/// tenants name none.
+/// Copies the headers that are kept. Only the first value of a repeated header is used, but a
+/// tenant header with different values becomes invalid.
 fn kept_headers(headers: &HeaderMap) -> HeaderMap {
-    let first = |name: HeaderName| {
-        let value = headers.get(&name)?.as_bytes();
+    let mut kept = HeaderMap::new();
+    for name in KEPT_HEADERS {
+        let Some(value) = headers.get(&name).map(HeaderValue::as_bytes) else { continue };
         let is_ambiguous = (name == ORG_ID || name == TENANT_ID)
             && headers.get_all(&name).iter().any(|other| other != value);
-        let copied = (value.len() <= MAX_VALUE_BYTES && !is_ambiguous)
-            .then(|| HeaderValue::from_bytes(value).ok())
-            .flatten();
-        Some((name, copied.unwrap_or(UNKNOWN)))
-    };
-    KEPT_HEADERS.into_iter().filter_map(first).collect()
+        let copied = if value.len() <= MAX_VALUE_BYTES && !is_ambiguous {
+            HeaderValue::from_bytes(value).unwrap_or(UNKNOWN)
+        } else {
+            UNKNOWN
+        };
+        kept.append(name, copied);
+    }
+    kept
 }
 
 #[cfg(test)]

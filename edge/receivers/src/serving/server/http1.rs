@@ -28,7 +28,8 @@ use super::stage::{ExpiredWait, Stage};
 use super::timers::{ConnectionTimers, TimerAction};
 use crate::serving::body::Body;
 use crate::serving::grpc;
-use crate::serving::http::{DISCARD_TIMEOUT, Tasks, answer_http1, encoding_of, error_response};
+use crate::serving::http::{Tasks, answer_http1, encoding_of, error_response};
+use crate::serving::read_timeout::DISCARD_TIMEOUT;
 use crate::serving::reject_reason::RejectReason;
 use crate::serving::service::Service;
 
@@ -160,9 +161,11 @@ pub(crate) async fn reject_http1(mut io: Sniffed, service: &Service) {
 fn encoding_of_text(head: &[u8]) -> Encoding {
     let types = head.split(|&byte| byte == b'\n').filter_map(|line| {
         let colon = line.iter().position(|&byte| byte == b':')?;
-        let is_type = line[..colon].eq_ignore_ascii_case(b"content-type");
-        let value = is_type.then(|| HeaderValue::from_bytes(line[colon + 1..].trim_ascii()))?;
-        Some((CONTENT_TYPE, value.ok()?))
+        if !line[..colon].eq_ignore_ascii_case(b"content-type") {
+            return None;
+        }
+        let value = HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?;
+        Some((CONTENT_TYPE, value))
     });
     encoding_of(&types.collect()).unwrap_or(Encoding::Json)
 }

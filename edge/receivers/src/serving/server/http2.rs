@@ -53,8 +53,8 @@ const MAX_STREAM_ERRORS: usize = 128;
 /// The maximum number of calls that the client may cancel, less those that it let finish. More
 /// count as a flood, and the connection is closed.
 const MAX_CANCELLED_CALLS: u32 = 256;
-/// A request with more header fields counts as a flood too, since decoding them takes long. Proxies
-/// commonly accept 100, and add a few.
+/// The maximum number of header fields of a request. More count as a flood, since decoding them
+/// takes long. Proxies commonly accept 100, and add a few.
 const MAX_HEADER_FIELDS: usize = 128;
 const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// How long a connection may stay open after it was evicted, so that the client can read the GOAWAY
@@ -228,9 +228,9 @@ where
         self.timers.close_after(GOAWAY_TIMEOUT, Instant::now());
     }
 
-    fn close_flood(&mut self, of: &str) {
+    fn close_flood(&mut self, excess: &str) {
         if !std::mem::replace(&mut self.is_flood, true) {
-            debug!("closing a connection with too many {of}");
+            debug!("closing a connection with too many {excess}");
             self.metrics.connections_ended_flood.add(1);
             self.h2.abrupt_shutdown(Reason::ENHANCE_YOUR_CALM);
         }

@@ -22,12 +22,14 @@ use tokio::task::{consume_budget, yield_now};
 use tokio::time::{Instant, timeout};
 use tributary_platform::thread_cpu_time;
 
-/// A connection may use 2.5 % of a CPU. An SDK's batch of 512 spans takes less than the burst.
+/// The allowance of one connection: 2.5 % of a CPU. An SDK's batch of 512 spans takes less than the
+/// burst.
 const FOR_ONE: Allowance =
     Allowance { burst: Duration::from_millis(2), divisor: 40, rest: Duration::from_secs(1) };
-/// All connections together may use a quarter of a thread before any of them waits.
+/// The allowance of all connections together: a quarter of a thread. Below it, none of them waits.
 const FOR_ALL: Allowance = Allowance { burst: Duration::from_millis(5), divisor: 4, ..FOR_ONE };
-/// A connection then runs without a permit, so that many quiet connections cannot starve it.
+/// The longest wait for a permit. A connection then runs without one, so that many quiet
+/// connections cannot starve it.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
@@ -37,17 +39,18 @@ pub(super) struct Scheduler {
     load: Arc<Mutex<Usage>>,
 }
 
+/// A token bucket for CPU time.
 #[derive(Clone, Copy)]
 struct Allowance {
-    /// The time that may be used at once.
+    /// The CPU time that may be used in one burst.
     burst: Duration,
-    /// In the long run, the elapsed time divided by this may be used.
+    /// The inverse of the share of the elapsed time that may be used on average: 40 for 2.5 %.
     divisor: u32,
-    /// After so much rest, all earlier usage is forgotten.
+    /// The idle time after which all earlier usage is forgotten.
     rest: Duration,
 }
 
-/// The time that was used, and that an allowance has not yet made up for.
+/// The CPU time that was used, and that the allowance has not yet refilled.
 struct Usage {
     allowance: Allowance,
     used: Duration,
@@ -98,8 +101,8 @@ impl Scheduler {
         }
     }
 
-    /// The permit is passed on before the connection is polled. A very large request, which leaves
-    /// Tokio's threads, would otherwise hold it all that time.
+    /// Waits for a permit, and releases it before the connection is polled. A very large request,
+    /// which leaves Tokio's threads, would otherwise hold it all that time.
     async fn await_permit(&self) {
         let _permit = timeout(MAX_WAIT, self.permits.acquire()).await;
         // Tokio now runs its other tasks, and polls the sockets.

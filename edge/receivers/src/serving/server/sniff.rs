@@ -25,14 +25,16 @@ const PREFACE: &[u8; 3] = b"PRI";
 /// A connection whose first bytes have been read ahead.
 pub(crate) struct Sniffed {
     head: [u8; PREFACE.len()],
-    /// The number of bytes in `head`, and how many of them were read again.
+    /// The number of bytes in `head`.
     len: usize,
+    /// The number of bytes of `head` that the HTTP server has read again.
     replayed: usize,
     stream: Stream,
-    /// Notified when bytes are read.
+    /// The stage of an HTTP/1 connection, which is notified when bytes are read.
     stage: Option<Stage>,
     pub(super) time_slice: TimeSlice,
-    /// Nothing is read from a client that does not read its responses, since they would pile up.
+    /// True while a write is pending. Nothing is then read, since the responses to a client that
+    /// does not read would pile up.
     is_write_blocked: bool,
 }
 
@@ -71,7 +73,8 @@ impl Sniffed {
         Sniffed { stage: Some(stage), ..self }
     }
 
-    /// One task reads and writes, so the end of a blocked write can wake the reader.
+    /// Records whether a write is blocked, and returns its result. One task reads and writes, so
+    /// the end of a blocked write can wake the reader.
     fn after_write<T>(&mut self, cx: &Context<'_>, written: Poll<T>) -> Poll<T> {
         if self.is_write_blocked && written.is_ready() {
             cx.waker().wake_by_ref();

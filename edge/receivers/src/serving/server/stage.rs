@@ -18,7 +18,7 @@ enum Since {
     Request,
 }
 
-/// The wait that took too long.
+/// Which wait of an HTTP/1 connection has timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExpiredWait {
     Idle,

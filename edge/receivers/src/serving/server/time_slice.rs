@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 const DURATION: Duration = Duration::from_micros(250);
 
-/// The end of the current slice, which a connection's driver shares with its socket. There is no
-/// limit until the first slice begins.
+/// The end of the current time slice, which a connection's driver shares with its socket. There is
+/// no limit until the first slice begins.
 #[derive(Clone, Default)]
 pub(super) struct TimeSlice(Arc<Mutex<Option<Instant>>>);
 
@@ -22,7 +22,7 @@ impl TimeSlice {
         *self.0.lock() = Some(Instant::now() + DURATION);
     }
 
-    /// Pending once the slice is over. The connection is woken at once, so that the
+    /// Returns `Pending` once the slice is over. The connection is woken at once, so that the
     /// [`Scheduler`](super::scheduler::Scheduler) decides whether it goes on.
     pub(super) fn poll_proceed(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.0.lock().is_some_and(|end| end <= Instant::now()) {

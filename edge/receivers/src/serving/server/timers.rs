@@ -31,7 +31,8 @@ pub(crate) struct ConnectionTimers {
 }
 
 impl ConnectionTimers {
-    /// `age_jitter` (0 to 255) changes the maximum age by up to 10 % either way.
+    /// Starts the timers of a new connection. `age_jitter` (0 to 255) changes the maximum age by up
+    /// to 10 % either way.
     pub(crate) fn new(mut timeouts: Timeouts, now: Instant, age_jitter: u8) -> Self {
         let Timeouts { idle, age, leave, ping, pong, .. } = &mut timeouts;
         for timeout in [idle, age, leave, ping, pong] {
