@@ -14,14 +14,17 @@ pub(crate) struct Annotations {
 }
 
 impl Annotations {
-    /// Moves the warnings and infos of the source here, unchanged.
+    /// Moves the warnings and infos that a series source has returned into this set, unchanged.
     pub(crate) fn add_source(&mut self, warnings: &mut Vec<String>, infos: &mut Vec<String>) {
         self.warnings.extend(warnings.drain(..));
         self.infos.extend(infos.drain(..));
     }
 
-    pub(crate) fn invalid_quantile(&mut self, quantile: f64) {
-        self.warn(format!("quantile value should be between 0 and 1, got {quantile}"));
+    /// Adds a warning for each quantile parameter that is not between 0 and 1.
+    pub(crate) fn check_quantiles(&mut self, quantiles: &[f64]) {
+        for quantile in quantiles.iter().filter(|q| !(0.0..=1.0).contains(*q)) {
+            self.warn(format!("quantile value should be between 0 and 1, got {quantile}"));
+        }
     }
 
     pub(crate) fn bad_bucket_label(&mut self, value: &str) {
@@ -36,7 +39,8 @@ impl Annotations {
         );
     }
 
-    /// Adds an info if a metric has a name, and it is not that of a counter.
+    /// Adds an info if a metric's name does not end as that of a counter does, such as in `_total`.
+    /// An empty name adds none.
     pub(crate) fn check_counter_name(&mut self, metric: &str) {
         let endings = ["_total", "_sum", "_count", "_bucket"];
         if !metric.is_empty() && !endings.iter().any(|ending| metric.ends_with(ending)) {
@@ -65,7 +69,8 @@ impl Annotations {
         self.warn(text.into());
     }
 
-    /// `metric` is `None` in an aggregation.
+    /// Warns that floats and histograms were mixed in the named metric, or in an aggregation if
+    /// `metric` is `None`.
     pub(crate) fn mixed_floats_and_histograms(&mut self, metric: Option<&str>) {
         self.warn(format!(
             "encountered a mix of histograms and floats for {}",
@@ -84,7 +89,8 @@ impl Annotations {
         ));
     }
 
-    /// `expected` is `counter` or `gauge`.
+    /// Warns that a native histogram is not of the kind that a function needs. `expected` is
+    /// `counter` or `gauge`.
     pub(crate) fn wrong_histogram_kind(&mut self, expected: &str, metric: &str) {
         self.warn(format!("this native histogram metric is not a {expected}: {metric:?}"));
     }

@@ -22,7 +22,7 @@ pub struct SampleCounts {
     /// The samples that the source returned. Where the store computes rates and sums by itself, it
     /// returns only results.
     pub read: usize,
-    /// The samples that were read or computed. The limit applies to these.
+    /// The number of samples that were read or computed. The query's sample limit applies to it.
     pub all: usize,
 }
 
@@ -30,17 +30,17 @@ pub struct SampleCounts {
 pub enum Value {
     Scalar(TimeMs, f64),
     String(TimeMs, String),
-    /// Sorted by labels, or by value after `sort`, `topk` and the like.
+    /// An instant vector. It is sorted by labels, or by value after `sort`, `topk` and the like.
     Vector(Vec<Sample>),
-    /// Sorted by labels. Each series has at least one point.
+    /// A range vector, sorted by labels. Each series has at least one point.
     Matrix(Vec<RangeSeries>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
     pub labels: Labels,
-    /// In the result of a query, the evaluation time, even if the value is that of an earlier
-    /// sample.
+    /// The sample's timestamp. In the result of a query it is the evaluation time, even if the
+    /// value is that of an earlier sample.
     pub time: TimeMs,
     /// The value, which is NaN if there is a histogram.
     pub value: f64,
@@ -70,11 +70,11 @@ impl RangeSeries {
     /// The floats and the histograms as they would be stored, in the order of their times.
     pub fn stored_points(&self) -> Vec<Point> {
         let floats = self.points.iter().map(|(time, value)| (*time, (*value).into()));
-        let mut all: Vec<Point> = floats
+        let mut points: Vec<Point> = floats
             .chain(self.histograms.iter().map(|(time, histogram)| (*time, (&**histogram).into())))
             .collect();
-        all.sort_by_key(|(time, _)| *time);
-        all
+        points.sort_by_key(|(time, _)| *time);
+        points
     }
 
     #[inline]

@@ -12,7 +12,7 @@ use promql_parser::parser::value::ValueType;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tracing::debug_span;
-use tributary_model::{Labels, Tenant};
+use tributary_model::Tenant;
 use tributary_runtime::{Permit, Share};
 use tributary_store::Matcher;
 
@@ -36,7 +36,7 @@ use crate::steps::Steps;
 /// Options that a client may set for one query.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Params {
-    /// Uses each series up to its latest sample, even where data is still incomplete.
+    /// If true, each series is used up to its latest sample, even where data is still incomplete.
     pub latency_offset_zero: bool,
 }
 
@@ -64,14 +64,14 @@ impl Engine {
         &self.options
     }
 
-    /// The plan with which a query runs at these times.
+    /// Returns the steps of the plan with which a query would run at these evaluation times.
     pub fn plan(&self, query: &str, steps: Steps) -> Result<Vec<PlanStep>, Error> {
         let mut described = Vec::new();
-        self.plan_of(&parse(query)?, steps)?.describe(0, &mut described);
+        self.build_plan(&parse(query)?, steps)?.describe(0, &mut described);
         Ok(described)
     }
 
-    fn plan_of(&self, expr: &Expr, steps: Steps) -> Result<Plan, Error> {
+    fn build_plan(&self, expr: &Expr, steps: Steps) -> Result<Plan, Error> {
         let mut plan = compile(expr, steps)?;
         plan.rewrite(&self.options);
         Ok(plan)
@@ -89,7 +89,7 @@ impl Engine {
         self.instant_of(source, tenant, (query, None), time, params)
     }
 
-    /// Evaluates an instant query, which is parsed here unless it comes parsed.
+    /// Evaluates an instant query. The text `query` is only parsed if `parsed` is `None`.
     pub fn instant_of<'a>(
         &'a self,
         source: &'a dyn SeriesSource,
@@ -103,8 +103,8 @@ impl Engine {
             steps.check(self.options.max_points)?;
             let parsing = debug_span!(target: TARGET, "parse");
             let plan = match parsed {
-                Some(ParsedQuery(expr)) => self.plan_of(expr, steps)?,
-                None => self.plan_of(&parse(query)?, steps)?,
+                Some(ParsedQuery(expr)) => self.build_plan(expr, steps)?,
+                None => self.build_plan(&parse(query)?, steps)?,
             };
             drop(parsing);
             let work = Work::new(&self.options, source, tenant, params, &plan, steps).await?;
@@ -149,7 +149,7 @@ impl Engine {
                 ValueType::String => return Err(Error::RangeQueryType("string")),
                 ValueType::Scalar | ValueType::Vector => {}
             }
-            let plan = self.plan_of(&expr, steps)?;
+            let plan = self.build_plan(&expr, steps)?;
             drop(parsing);
             let work = Work::new(&self.options, source, tenant, params, &plan, steps).await?;
             let (result, mut notes) = work.in_time(work.run(&plan, steps)).await?;
@@ -211,14 +211,14 @@ struct Work<'a> {
     meter: Meter,
     holds: Holds,
     began: Instant,
-    /// Set once the query is large.
+    /// The query's slot among the large queries. It is `None` until the query has become large.
     slot: Mutex<Option<Permit<Tenant>>>,
 }
 
-/// The memory that a step of a subquery takes, beside that of its values, as a number of samples.
+/// The memory that one step of a subquery takes beside its values, counted in samples.
 const SAMPLES_OF_STEP: usize = 3;
-/// A query is large if it computes more values (series × steps) than this, which takes some
-/// milliseconds.
+/// The number of computed values (series × steps) above which a query counts as large, and needs a
+/// slot. Computing this many takes some milliseconds.
 const LARGE_CELLS: usize = 1 << 21;
 
 impl<'a> Work<'a> {
@@ -247,7 +247,8 @@ impl<'a> Work<'a> {
         QueryResult { value, warnings, infos, samples: self.meter.counts() }
     }
 
-    /// The timeout takes effect when the work yields.
+    /// Runs `work` for at most the time that is left of the query's timeout. The timeout only takes
+    /// effect when the work yields.
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let left = self.options.timeout.saturating_sub(self.began.elapsed());
         timeout(left, work).await.unwrap_or(Err(Error::Timeout))
@@ -289,19 +290,22 @@ impl<'a> Work<'a> {
         steps: Steps,
     ) -> Result<(Vec<Instruction>, Annotations), Error> {
         let mut notes = Annotations::default();
-        let mut of_scans = Vec::with_capacity(plan.scans.len());
+        let mut scan_results = Vec::with_capacity(plan.scans.len());
         for scans in plan.batches(self.options.parallel_selections.max(1)) {
-            let reads = Vec::from_iter(scans.iter().map(|scan| self.fetch_scan(scan, steps)));
+            let reads: Vec<_> = scans.iter().map(|scan| self.fetch_scan(scan, steps)).collect();
             for (instructions, found) in try_join_all(reads).await? {
-                of_scans.push(instructions);
+                scan_results.push(instructions);
                 notes.merge(found);
             }
         }
-        let instructions = |op: &Op| match op {
-            Op::Scan(id) => of_scans[id.0].clone(),
-            other => vec![other.clone().into()],
-        };
-        Ok((plan.program.iter().flat_map(instructions).collect(), notes))
+        let mut program = Vec::new();
+        for op in &plan.program {
+            match op {
+                Op::Scan(id) => program.extend_from_slice(&scan_results[id.0]),
+                other => program.push(other.clone().into()),
+            }
+        }
+        Ok((program, notes))
     }
 
     async fn fetch_scan(
@@ -334,7 +338,7 @@ impl<'a> Work<'a> {
         let series = series(&frame, substeps, complete_to, &self.options.memory)?;
         self.meter.take(series.iter().map(Series::size).sum())?;
         let series = prepare(series, false, &mut notes)?.into();
-        let ranges = SelectorRanges::of(scan, steps, lookback);
+        let ranges = SelectorRanges::for_scan(scan, steps, lookback);
         Ok((vec![Instruction::Function { series, ranges, function: scan.function }], notes))
     }
 
@@ -394,7 +398,7 @@ fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>)
     samples
 }
 
-/// The values of a subquery as samples.
+/// Converts the result of a subquery into series of samples, as a selector would return them.
 fn series(
     frame: &Frame,
     steps: Steps,
@@ -402,7 +406,8 @@ fn series(
     memory: &MemoryCheck,
 ) -> Result<Vec<Series>, Error> {
     let all_times: Arc<[TimeMs]> = steps.iter().collect();
-    let row = |(row, labels): (usize, &Labels)| {
+    let mut series = Vec::new();
+    for (row, labels) in frame.labels.iter().enumerate() {
         let (values, present) = frame.columns.row(row);
         let mut times = all_times.clone();
         let mut values = values.to_vec();
@@ -413,13 +418,10 @@ fn series(
         }
         let steps = (0..present.len()).filter(|step| present[*step]);
         let natives = frame.columns.natives().select(steps.map(|step| row * present.len() + step));
-        Series { labels: labels.clone(), times, values, natives, complete_to }
-    };
-    let all = frame.labels.iter().enumerate().map(row);
-    let mut series = Vec::new();
-    for row_series in all.filter(|series| !series.values.is_empty()) {
-        memory.check()?;
-        series.push(row_series);
+        if !values.is_empty() {
+            memory.check()?;
+            series.push(Series { labels: labels.clone(), times, values, natives, complete_to });
+        }
     }
     Ok(series)
 }

@@ -70,8 +70,8 @@ pub enum Error {
 pub enum SourceError {
     #[error("store: {0}")]
     Store(String),
-    /// A node that read a part of the answer does not answer any more. The query may succeed if it
-    /// is repeated.
+    /// A core that was reading a part of the result no longer responds. The query may succeed if it
+    /// is retried.
     #[error("a core was lost during the query: {0}")]
     Lost(String),
     #[error("the query reads too much: {0}; narrow its time range or its matchers")]

@@ -51,6 +51,8 @@ impl Fetcher<'_> {
         }
     }
 
+    /// Returns the instructions that compute a quantile or fraction from the result of a scan.
+    ///
     /// An output has the statistic of its fine buckets at the steps at which no other series adds
     /// to it. At the other steps, it has that of the classic buckets of all its series.
     async fn statistic(
@@ -72,11 +74,11 @@ impl Fetcher<'_> {
         if has_others {
             self.notes.classic_buckets_beside_stored();
             request.options.output = Output::Values;
-            let all = self.source.scan(&request).await?;
+            let all_series = self.source.scan(&request).await?;
             let set = |op, ignored| Op::Set { op, matching: Matching::Ignoring(ignored) }.into();
             program.extend(others);
             program.push(set(SetOp::Unless, vec!["le".into()]));
-            program.extend(from_classic_buckets(statistic, self.finish(&request, all)?));
+            program.extend(from_classic_buckets(statistic, self.finish(&request, all_series)?));
             program.push(set(SetOp::Or, Vec::new()));
         }
         Ok(program)
@@ -107,7 +109,8 @@ impl Fetcher<'_> {
         Ok(rows)
     }
 
-    /// The instructions that apply what is left of the function and the aggregation.
+    /// Returns the instructions that apply the parts of the scan's function and aggregation that
+    /// the source has not computed.
     fn finish(
         &mut self,
         request: &ScanRequest,
@@ -133,46 +136,50 @@ impl Fetcher<'_> {
         }
         let is_aggregated =
             |part: &AggregatedSeries| request.aggregation.is_some() && part.stage != Stage::Series;
-        let (partial, of_series): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_aggregated);
-        let mut of_series = self.frame(of_series)?;
+        let (partial, series_rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_aggregated);
+        let mut series_rows = self.frame(series_rows)?;
         if !samples.is_empty() {
-            let computed = HashSet::<_>::from_iter(&of_series.labels);
+            let computed: HashSet<_> = series_rows.labels.iter().collect();
             for hidden in samples.extract_if(.., |series| computed.contains(&series.labels)) {
                 self.notes.hidden_series(&hidden.labels);
             }
         }
-        let mut ranges = SelectorRanges::of(self.scan, self.steps, self.lookback);
+        let mut ranges = SelectorRanges::for_scan(self.scan, self.steps, self.lookback);
         // A range selector alone shows the samples as they are.
         if self.scan.range_ms.is_none() || request.function.is_some() {
             ranges.cutoffs = cutoffs;
         }
         let function = request.function;
         let mut program = vec![Instruction::Function { series: samples.into(), ranges, function }];
-        if of_series.rows() > 0 {
+        if series_rows.rows() > 0 {
             if request.drops_name() {
-                of_series = of_series.without_names_strict()?;
+                series_rows = series_rows.without_names_strict()?;
             }
-            program.extend([Instruction::rows(Operand::Vector(of_series)), Instruction::Union]);
+            program.extend([Instruction::rows(Operand::Vector(series_rows)), Instruction::Union]);
         }
         let Some(aggregation) = request.aggregation.clone() else { return Ok(program) };
         program.push(Op::Aggregate(aggregation.clone()).into());
         if !partial.is_empty() {
             // No two parts have an average for the same output.
-            let op = Some(aggregation.op).filter(|op| *op != AggregateOp::Count);
-            let merge = Aggregation { op: op.unwrap_or(AggregateOp::Sum), ..aggregation };
+            let op = if aggregation.op == AggregateOp::Count {
+                AggregateOp::Sum
+            } else {
+                aggregation.op
+            };
+            let merge = Aggregation { op, ..aggregation };
             program.push(Instruction::rows(Operand::Vector(self.frame(partial)?)));
             program.push(Instruction::Merge(merge));
         }
         Ok(program)
     }
 
-    /// The rows of all parts.
+    /// Joins the rows of all parts of a scan's result into one frame.
     fn frame(&mut self, parts: Vec<AggregatedSeries>) -> Result<Frame, Error> {
-        let mut all = Frame::empty(self.steps.count());
+        let mut frame = Frame::empty(self.steps.count());
         for part in parts {
-            all.append(self.operand(part)?.into_frame(self.meter)?);
+            frame.append(self.operand(part)?.into_frame(self.meter)?);
         }
-        Ok(all)
+        Ok(frame)
     }
 
     fn operand(&mut self, mut rows: AggregatedSeries) -> Result<Operand, Error> {
@@ -192,7 +199,8 @@ impl Fetcher<'_> {
     }
 }
 
-/// The instructions that compute a statistic of the classic histograms that others compute.
+/// Returns the instructions that compute a statistic of classic histograms. `buckets` are the
+/// instructions that compute those histograms.
 fn from_classic_buckets(statistic: Statistic, buckets: Vec<Instruction>) -> Vec<Instruction> {
     let (parameters, op) = match statistic {
         Statistic::Quantile(quantile) => (vec![quantile], Op::HistogramQuantile),

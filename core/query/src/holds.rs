@@ -13,7 +13,8 @@ use tributary_model::Tenant;
 use crate::plan::{Plan, Scan};
 use crate::source::{Selection, SeriesSource, SourceError, TimeMs};
 
-/// Each may take a request to every other core.
+/// The most selectors whose completeness times are requested concurrently. Each may take a request
+/// to every other core.
 const SELECTORS_AT_ONCE: usize = 8;
 
 #[derive(Default)]
@@ -25,7 +26,8 @@ pub(crate) struct Holds {
 }
 
 impl Holds {
-    /// `time` is the last evaluation time.
+    /// Asks the source for the completeness time of each selector of a plan, if it has offsets or
+    /// subqueries. `time` is the last evaluation time.
     pub(crate) async fn find(
         plan: &Plan,
         source: &dyn SeriesSource,
@@ -43,18 +45,18 @@ impl Holds {
                 None => by_selector.push(vec![scan]),
             }
         }
-        for some in by_selector.chunks(SELECTORS_AT_ONCE) {
+        for chunk in by_selector.chunks(SELECTORS_AT_ONCE) {
             let mut requests = Vec::new();
-            for scans in some {
+            for scans in chunk {
                 let matchers = scans[0].matchers.clone();
                 let selection =
                     Selection { tenant: tenant.clone(), matchers, start: time, end: time };
                 requests.push(async move { source.complete_to(&selection).await });
             }
-            for (scans, complete_to) in some.iter().zip(try_join_all(requests).await?) {
-                holds
-                    .complete_to
-                    .extend(scans.iter().filter_map(|of| Some((of.number, complete_to?))));
+            for (scans, complete_to) in chunk.iter().zip(try_join_all(requests).await?) {
+                if let Some(complete_to) = complete_to {
+                    holds.complete_to.extend(scans.iter().map(|scan| (scan.number, complete_to)));
+                }
             }
         }
         Ok(holds)

@@ -18,26 +18,28 @@ pub struct MemoryCheck(Arc<Check>);
 
 type Check = dyn Fn(usize) -> Result<(), String> + Send + Sync;
 
-/// A query may not have the memory that it needs. The text says why.
+/// The error for a query that is denied the memory that it needs. The text says why.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{0}")]
 pub struct MemoryDenied(pub String);
 
-/// The memory that a query needs for each of its points, with its intermediate results.
+/// The number of bytes that a query needs for each of its points, with its intermediate results.
 pub const POINT_BYTES: usize = 16;
 
 impl MemoryCheck {
-    /// `check` gets the bytes that are about to be allocated.
+    /// Creates a check from a function, which gets the number of bytes that are about to be
+    /// allocated, and returns the reason if they are denied.
     pub fn new(check: impl Fn(usize) -> Result<(), String> + Send + Sync + 'static) -> Self {
         MemoryCheck(Arc::new(check))
     }
 
-    /// Checks the memory that the query has.
+    /// Returns an error if the running query already uses more memory than it may.
     pub fn check(&self) -> Result<(), MemoryDenied> {
         self.check_more(0)
     }
 
-    /// Checks the memory that the query will have after a large allocation.
+    /// Returns an error if the running query would use more memory than it may after allocating
+    /// `bytes` more. Call it before a large allocation.
     pub fn check_more(&self, bytes: usize) -> Result<(), MemoryDenied> {
         (self.0)(bytes).map_err(MemoryDenied)
     }
@@ -57,7 +59,7 @@ impl MemoryCheck {
 }
 
 impl Default for MemoryCheck {
-    /// Memory is never short.
+    /// Returns a check that never denies memory.
     fn default() -> Self {
         MemoryCheck::new(|_| Ok(()))
     }

@@ -5,13 +5,13 @@ use tributary_model::NativeHistogram;
 use crate::memory::POINT_BYTES;
 use crate::shared_histogram::SharedHistogram;
 
-/// For each value, the histogram that takes its place. The float there is NaN. Without histograms,
-/// it takes no memory.
+/// The native histograms in a column of values, by index. Where a value is a histogram, the float
+/// at that index is NaN. A column without histograms takes no memory.
 #[derive(Clone, Debug, Default)]
 pub struct NativeColumn(Vec<Option<SharedHistogram>>);
 
 impl NativeColumn {
-    /// Whether it is known to have no histogram.
+    /// True if the column is known to have no histogram. It can be false after all were removed.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -27,8 +27,8 @@ impl NativeColumn {
         if index >= self.0.len() && histogram.is_some() {
             self.0.resize(index + 1, None);
         }
-        if let Some(place) = self.0.get_mut(index) {
-            *place = histogram;
+        if let Some(slot) = self.0.get_mut(index) {
+            *slot = histogram;
         }
     }
 
@@ -40,7 +40,7 @@ impl NativeColumn {
             .filter_map(|(index, histogram)| Some((index, histogram.as_ref()?)))
     }
 
-    /// The histograms at these indexes, in their order.
+    /// Returns a new column with the histograms at the given indexes, in that order.
     pub(crate) fn select(&self, indexes: impl Iterator<Item = usize>) -> Self {
         if self.is_empty() {
             Self::default()
@@ -49,8 +49,8 @@ impl NativeColumn {
         }
     }
 
-    /// The number of floats that would take as much memory. A histogram that is repeated counts
-    /// once.
+    /// The memory of the histograms, counted in points. A histogram that consecutive values share
+    /// counts once.
     pub(crate) fn points(&self) -> usize {
         let is_same = |a: &Option<SharedHistogram>, b: &Option<SharedHistogram>| {
             a.as_ref().zip(b.as_ref()).is_some_and(|(a, b)| a.is_same(b))
@@ -58,8 +58,8 @@ impl NativeColumn {
         self.0.chunk_by(is_same).filter_map(|same| same[0].as_deref()).map(points_of).sum()
     }
 
-    /// What the repetitions add to [`points`](Self::points), where each of them is written out or
-    /// computed with.
+    /// The points that shared histograms add to [`points`](Self::points) if each repetition counts,
+    /// as it does when they are written out or computed with.
     pub(crate) fn repeated_points(&self) -> usize {
         self.iter().map(|(_, histogram)| points_of(histogram)).sum::<usize>() - self.points()
     }
@@ -73,10 +73,9 @@ pub(crate) fn points_of(histogram: &NativeHistogram) -> usize {
 impl FromIterator<Option<SharedHistogram>> for NativeColumn {
     fn from_iter<I: IntoIterator<Item = Option<SharedHistogram>>>(histograms: I) -> Self {
         let mut column = NativeColumn::default();
-        histograms
-            .into_iter()
-            .enumerate()
-            .for_each(|(index, histogram)| column.set(index, histogram));
+        for (index, histogram) in histograms.into_iter().enumerate() {
+            column.set(index, histogram);
+        }
         column
     }
 }

@@ -5,11 +5,12 @@ use tributary_store::MatchOp;
 
 use crate::parse::parse_selector;
 
-/// The most floats that one word may stand for, and the most histograms.
+/// The most floats that one word, such as `0+10x5`, may expand to.
 const MAX_FLOATS: usize = 10_000_000;
+/// The most histograms that one word may expand to.
 const MAX_HISTOGRAMS: usize = 100_000;
 
-/// Reads `name{label="value"}`.
+/// Parses the labels of a series from the form `name{label="value"}`.
 pub fn labels(text: &str) -> Result<Labels, String> {
     if text.chars().all(|c| "{} ".contains(c)) {
         return Ok(Labels::default());
@@ -85,8 +86,8 @@ fn add_floats(word: &str, values: &mut Vec<Option<SampleValue>>) -> Option<()> {
             let constant = || Some((start.parse::<f64>().ok()?, 0.0));
             let (first, step) =
                 start.match_indices(['+', '-']).find_map(with_step).or_else(constant)?;
-            let run = std::iter::successors(Some(first), |value| Some(value + step));
-            values.extend(run.take(count + 1).map(|value| Some(value.into())));
+            let sequence = std::iter::successors(Some(first), |value| Some(value + step));
+            values.extend(sequence.take(count + 1).map(|value| Some(value.into())));
         }
     }
     Some(())
@@ -97,12 +98,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_stand_for_runs_of_values() {
+    fn words_stand_for_sequences_of_values() {
         let read = values("1 _x2 -2-1e1x1 5x1 1e-1+1x0").expect("valid");
         let expected =
             [Some(1.0), None, None, Some(-2.0), Some(-12.0), Some(5.0), Some(5.0), Some(0.1)];
         assert_eq!(
-            Vec::from_iter(read.into_iter().map(|value| value.as_ref().map(SampleValue::float))),
+            read.into_iter()
+                .map(|value| value.as_ref().map(SampleValue::float))
+                .collect::<Vec<_>>(),
             expected
         );
         assert!(values("1+x3").is_err());

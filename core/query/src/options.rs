@@ -19,7 +19,8 @@ pub struct Options {
     /// Whether deltas are treated like the samples of a scraped counter. `rate` and `increase` then
     /// extrapolate, and quantiles are interpolated between the classic buckets.
     pub prometheus_semantics: bool,
-    /// Tests switch optimizations off, to check that they change no result.
+    /// The optimizations that the planner skips. Tests use this to check that they change no
+    /// result.
     pub disabled_optimizations: Vec<Optimization>,
     /// The step of subqueries that name none.
     pub subquery_step: Duration,
@@ -28,7 +29,7 @@ pub struct Options {
     /// The maximum number of samples that one query may read and compute in total. It limits memory
     /// and work: each sample takes about nine bytes while it is held.
     pub max_samples: usize,
-    /// Ends a query that has more memory than it may.
+    /// The check that ends a query if it uses more memory than it may.
     pub memory: MemoryCheck,
     /// The maximum duration of a query, including the time that it waits for its source.
     pub timeout: Duration,
@@ -37,7 +38,8 @@ pub struct Options {
     /// One slot for each large query that is evaluated at the same time. A query passes it on after
     /// each portion of its work. If there are several processors, one is left for small queries.
     pub large_queries: Budget<Tenant>,
-    /// Called once it turns out that a query is large, before it waits for its slot.
+    /// A callback for the moment at which a query turns out to be large, before it waits for its
+    /// slot.
     pub on_large: OnLarge,
 }
 
@@ -50,7 +52,9 @@ impl OnLarge {
     }
 
     pub(crate) fn call(&self) {
-        self.0.iter().for_each(|call| call());
+        if let Some(call) = &self.0 {
+            call();
+        }
     }
 }
 

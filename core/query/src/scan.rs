@@ -24,9 +24,10 @@ pub struct ScanRequest {
     pub(crate) offset: TimeMs,
     /// The length of the selector's range, or the lookback of an instant selector.
     pub(crate) range_ms: TimeMs,
-    /// `None` stands for the latest sample, or for the samples themselves.
+    /// The function to apply to the samples of each range. `None` stands for the latest sample, or
+    /// for the samples themselves.
     pub(crate) function: Option<RangeFunction>,
-    /// `None` returns the result for each series.
+    /// The aggregation over the series. With `None`, the result has a row for each series.
     pub(crate) aggregation: Option<Aggregation>,
     pub(crate) options: ScanOptions,
 }
@@ -35,7 +36,8 @@ pub struct ScanRequest {
 pub(crate) struct ScanOptions {
     /// Whether the source may compute the function of stored samples.
     pub(crate) computes_samples: bool,
-    /// Whether it computes the function of deltas, which is then `rate`, `increase` or none.
+    /// Whether the source computes the function of deltas, which is then `rate`, `increase` or
+    /// none.
     pub(crate) computes_deltas: bool,
     pub(crate) output: Output,
     /// Whether the rate of deltas is 0 for a week after their last span, and not only for an hour.
@@ -45,11 +47,12 @@ pub(crate) struct ScanOptions {
     pub(crate) compared_with: Option<Steps>,
     /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
     pub(crate) only_complete: bool,
-    /// Deltas count as complete only up to this time, so that all scans of a query move back alike.
+    /// The latest time up to which deltas count as complete, so that all scans of a query move back
+    /// alike. `None` sets no such limit.
     pub(crate) held_at: Option<TimeMs>,
 }
 
-/// What is needed of the outputs of deltas.
+/// The form in which a scan needs the results that are computed from deltas.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) enum Output {
     #[default]
@@ -58,7 +61,8 @@ pub(crate) enum Output {
     TopK(TopK),
     /// The fine histograms, if the request selects the latency of spans. Otherwise the values.
     Histograms,
-    /// The same, but only a statistic of each histogram.
+    /// A quantile or fraction of each fine histogram, if the request selects the latency of spans.
+    /// Otherwise the values.
     Statistic(Statistic),
 }
 
@@ -72,9 +76,11 @@ pub(crate) struct TopK {
 /// How much of a request has been applied to some rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// The function, but not the aggregation. The rows may still have the name of their metric.
+    /// The function has been applied, but not the aggregation. The rows may still have the name of
+    /// their metric.
     Series,
-    /// The aggregation too, but the rows may have more labels than it keeps.
+    /// The function and the aggregation have been applied, but the rows may have more labels than
+    /// the aggregation keeps.
     Partial,
     /// The rows are the result, unless there are other parts.
     #[default]
@@ -84,14 +90,15 @@ pub enum Stage {
 /// The union of the partial results of a [`ScanRequest`].
 #[derive(Debug, Default)]
 pub struct ScanResult {
-    /// The series of which nothing has been computed, with the warnings and infos of all parts.
+    /// The series whose samples the source returns unprocessed, with the warnings and infos of all
+    /// parts.
     pub samples: SeriesSet,
     pub(crate) rows: Vec<AggregatedSeries>,
     /// The parts of [`Output::Histograms`], which may have more labels than the aggregation keeps.
     pub(crate) histograms: Vec<HistogramSeries>,
     /// The parts of [`Output::Statistic`], no two of which have a row with the same labels.
     pub(crate) statistics: Vec<AggregatedSeries>,
-    /// Up to when the deltas among the samples are rolled up.
+    /// The times up to which the deltas among `samples` are rolled up to minutes and hours.
     pub(crate) cutoffs: RetentionCutoffs,
     /// Whether any of the rows are computed from deltas.
     pub(crate) has_rows_of_deltas: bool,
@@ -109,8 +116,8 @@ impl ScanRequest {
         }
     }
 
-    /// The request whose result has each series, and stored samples as they are. The caller can add
-    /// samples to it.
+    /// Returns a variant of this request without aggregation, whose result has each series, and
+    /// stored samples as they are. The caller can add samples to that result.
     #[must_use]
     pub fn for_each_series(&self) -> Self {
         let partial = self.partial();
@@ -118,7 +125,9 @@ impl ScanRequest {
         ScanRequest { aggregation: None, options, ..partial }
     }
 
-    /// The request for one of several sources whose series may belong to the same outputs.
+    /// Returns the variant of this request for one of several sources whose series may belong to
+    /// the same outputs. It leaves out the steps that cannot be merged: averages, top-k and
+    /// statistics.
     pub(crate) fn partial(&self) -> Self {
         let mut partial = self.clone();
         partial.aggregation.take_if(|aggregation| aggregation.op == AggregateOp::Avg);
@@ -129,7 +138,8 @@ impl ScanRequest {
         partial
     }
 
-    /// The request for the deltas, if the source has to compute their function.
+    /// Returns the part of this request that concerns deltas, or `None` if the source does not have
+    /// to compute their function.
     pub(crate) fn for_deltas(&self) -> Option<AggregateRequest> {
         let ScanRequest { steps, offset, range_ms, options, .. } = *self;
         let function = match self.function {
@@ -157,10 +167,13 @@ impl ScanRequest {
 }
 
 impl ScanResult {
-    /// Adds the result of a request whose aggregation was perhaps left out, as a partial one.
-    pub fn add(&mut self, mut other: ScanResult, of: &ScanRequest) {
-        let stage = if of.aggregation.is_some() { Stage::Partial } else { Stage::Series };
-        other.rows.iter_mut().for_each(|rows| rows.stage = rows.stage.min(stage));
+    /// Merges another result into this one as a partial result. `request` is the request that
+    /// produced `other`, which may lack the aggregation.
+    pub fn add(&mut self, mut other: ScanResult, request: &ScanRequest) {
+        let stage = if request.aggregation.is_some() { Stage::Partial } else { Stage::Series };
+        for rows in &mut other.rows {
+            rows.stage = rows.stage.min(stage);
+        }
         self.samples.add(other.samples);
         self.rows.extend(other.rows);
         self.histograms.extend(other.histograms);
@@ -179,10 +192,10 @@ impl ScanResult {
 
     /// The labels of all series, rows and histograms.
     pub(crate) fn labels_mut(&mut self) -> impl Iterator<Item = &mut Labels> {
-        let of_samples = self.samples.series.iter_mut().map(|Series { labels, .. }| labels);
+        let sample_labels = self.samples.series.iter_mut().map(|Series { labels, .. }| labels);
         let rows = self.rows.iter_mut().chain(&mut self.statistics);
-        let of_histograms = self.histograms.iter_mut().map(|histogram| &mut histogram.labels);
-        of_samples.chain(rows.flat_map(|rows| &mut rows.labels)).chain(of_histograms)
+        let histogram_labels = self.histograms.iter_mut().map(|histogram| &mut histogram.labels);
+        sample_labels.chain(rows.flat_map(|rows| &mut rows.labels)).chain(histogram_labels)
     }
 }
 

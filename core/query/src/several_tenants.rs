@@ -16,10 +16,11 @@ use crate::source::{
 };
 
 const TENANT: &str = "__tenant_id__";
-/// The name under which a series keeps such a label of its own, as in Mimir.
+/// The name to which a series' own `__tenant_id__` label is moved, as in Mimir.
 const ORIGINAL_TENANT: &str = "original___tenant_id__";
 
-/// It ignores the field `tenant` of all requests.
+/// A series source that reads the series of several tenants as one, and adds the label
+/// `__tenant_id__` to each. It ignores the field `tenant` of all requests.
 pub struct SeveralTenants {
     pub source: Arc<dyn SeriesSource>,
     pub tenants: Vec<Tenant>,
@@ -28,13 +29,15 @@ pub struct SeveralTenants {
 #[async_trait]
 impl SeriesSource for SeveralTenants {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let mut all = SeriesSet::default();
+        let mut union = SeriesSet::default();
         for own in self.selections(selection) {
             let mut found = self.source.select(&own).await?;
-            found.series.iter_mut().for_each(|series| add_label(&mut series.labels, &own.tenant));
-            all.add(found);
+            for series in &mut found.series {
+                add_label(&mut series.labels, &own.tenant);
+            }
+            union.add(found);
         }
-        Ok(all)
+        Ok(union)
     }
 
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
@@ -44,15 +47,17 @@ impl SeriesSource for SeveralTenants {
         if let Some(Aggregation { grouping: Grouping::By(labels), .. }) = &mut own.aggregation {
             labels.retain(|label| label != TENANT);
         }
-        let mut all = ScanResult::default();
+        let mut union = ScanResult::default();
         for Selection { tenant, matchers, .. } in self.selections(&request.selection()) {
             own.tenant = tenant;
             own.matchers = matchers;
             let mut found = self.source.scan(&own).await?;
-            found.labels_mut().for_each(|labels| add_label(labels, &own.tenant));
-            all.add(found, &own);
+            for labels in found.labels_mut() {
+                add_label(labels, &own.tenant);
+            }
+            union.add(found, &own);
         }
-        Ok(all)
+        Ok(union)
     }
 
     async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
@@ -91,26 +96,35 @@ impl SeriesSource for SeveralTenants {
     }
 
     async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        let mut all = ExemplarSet::default();
+        let mut union = ExemplarSet::default();
         for own in self.selections(selection) {
             let mut found = self.source.exemplars(&own).await?;
-            found.series.iter_mut().for_each(|series| add_label(&mut series.labels, &own.tenant));
-            all.series.extend(found.series);
-            all.warnings.extend(found.warnings);
-            all.infos.extend(found.infos);
+            for series in &mut found.series {
+                add_label(&mut series.labels, &own.tenant);
+            }
+            union.series.extend(found.series);
+            union.warnings.extend(found.warnings);
+            union.infos.extend(found.infos);
         }
-        Ok(all)
+        Ok(union)
     }
 }
 
 impl SeveralTenants {
-    /// A selection for each tenant that the matchers of `__tenant_id__` allow, with the others.
+    /// Returns a selection for each tenant that the matchers of `__tenant_id__` allow. Each has
+    /// only the other matchers.
     fn selections(&self, selection: &Selection) -> Vec<Selection> {
-        let (of_tenant, others): (Vec<Matcher>, _) =
+        let (tenant_matchers, others): (Vec<Matcher>, _) =
             selection.matchers.iter().cloned().partition(|matcher| matcher.name() == TENANT);
-        let is_selected = |tenant: &&Tenant| of_tenant.iter().all(|of| of.matches(tenant.as_str()));
-        let own = |tenant| Selection { tenant, matchers: others.clone(), ..*selection };
-        self.tenants.iter().filter(is_selected).cloned().map(own).collect()
+        self.tenants
+            .iter()
+            .filter(|tenant| tenant_matchers.iter().all(|matcher| matcher.matches(tenant.as_str())))
+            .map(|tenant| Selection {
+                tenant: tenant.clone(),
+                matchers: others.clone(),
+                ..*selection
+            })
+            .collect()
     }
 }
 

@@ -31,7 +31,7 @@ pub struct Selection {
     pub tenant: Tenant,
     /// Matchers on the labels. A series must satisfy all of them.
     pub matchers: Vec<Matcher>,
-    /// The time range of the samples: `start < timestamp <= end`.
+    /// The start of the time range of the samples, which is excluded: `start < timestamp <= end`.
     pub start: TimeMs,
     pub end: TimeMs,
 }
@@ -46,7 +46,7 @@ pub struct AggregateRequest {
     /// How far the evaluation times are moved back.
     pub offset: TimeMs,
     pub function: SampleFunction,
-    /// `None` returns the result for each series.
+    /// The aggregation over the series. With `None`, the result has a row for each series.
     pub aggregation: Option<Aggregation>,
     /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
     pub only_complete: bool,
@@ -123,12 +123,13 @@ impl Grouping {
 pub struct AggregatedSeries {
     /// The name of the metric that the values were computed from, if the request names one.
     pub metric: String,
-    /// A sum of one span metric is always final.
+    /// How much of the request has been applied to these rows. A sum of one span metric is always
+    /// final.
     pub stage: Stage,
     /// The labels of each series, or of each histogram without `le`. No two are equal. Series that
     /// were not aggregated have the name of their metric.
     pub labels: Vec<Labels>,
-    /// The `le` of all buckets, if the answer consists of histograms.
+    /// The `le` of all buckets if the result consists of classic histograms, and otherwise `None`.
     pub bounds: Option<Vec<String>>,
     /// For each series or bucket one value for each evaluation time. The buckets of a histogram
     /// follow each other.
@@ -150,8 +151,8 @@ impl AggregatedSeries {
         first
     }
 
-    /// Adds the series of another answer, each bucket as a series of its own. This answer must have
-    /// no `bounds`.
+    /// Appends the series of another result, with each bucket as a series of its own. This result
+    /// must have no `bounds`.
     pub(crate) fn append(&mut self, other: AggregatedSeries, steps: usize) {
         for (cell, histogram) in other.natives.iter() {
             self.natives.set(self.values.len() + cell, Some(histogram.clone()));
@@ -174,12 +175,16 @@ impl AggregatedSeries {
         }
     }
 
-    /// Removes the name from series that all have the same one.
+    /// Removes the metric name from all series. They must all have the same one, so that their
+    /// labels stay distinct.
     pub(crate) fn drop_name(&mut self) {
-        self.labels.iter_mut().for_each(|labels| _ = labels.remove(METRIC_NAME));
+        for labels in &mut self.labels {
+            labels.remove(METRIC_NAME);
+        }
     }
 
-    /// Turns the answer for one evaluation time into that for several, as the `@` modifier does.
+    /// Repeats the result for one evaluation time at each of `steps` times, as the `@` modifier
+    /// does.
     pub(crate) fn repeat(&mut self, steps: usize) {
         let cells = (0..self.values.len()).flat_map(|cell| repeat_n(cell, steps));
         self.natives = self.natives.select(cells);
@@ -240,7 +245,7 @@ impl Series {
         })
     }
 
-    /// The number of floats that would take as much memory as its samples.
+    /// The memory of the series' samples, counted in points. A shared histogram counts once.
     pub(crate) fn size(&self) -> usize {
         self.times.len() + self.natives.points()
     }
@@ -299,7 +304,7 @@ pub struct LabelsRequest {
     pub limit: usize,
 }
 
-/// The answer to a [`LabelsRequest`].
+/// The response to a [`LabelsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedLabels {
     pub listing: Listing,
@@ -324,10 +329,12 @@ pub trait SeriesSource: Send + Sync {
     /// Lists the series that have a sample in the selection's time range. A source may also list
     /// those that have one on the same days (UTC).
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
-        let answer = self.select(&request.selection).await?;
+        let selected = self.select(&request.selection).await?;
         let mut listing = Listing::new(request.subject.clone(), request.limit);
-        answer.series.iter().for_each(|series| listing.add(&series.labels));
-        Ok(ListedLabels { listing, warnings: answer.warnings })
+        for series in &selected.series {
+            listing.add(&series.labels);
+        }
+        Ok(ListedLabels { listing, warnings: selected.warnings })
     }
 
     /// Returns the exemplars whose spans ended in the selection's time range.
@@ -336,7 +343,8 @@ pub trait SeriesSource: Send + Sync {
     }
 }
 
-/// It reads only data that is stored as deltas.
+/// The interface through which Tributary's own analyses read span metrics. It reads only data that
+/// is stored as deltas.
 #[async_trait]
 pub trait SpanSource: Send + Sync {
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError>;

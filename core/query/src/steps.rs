@@ -12,7 +12,7 @@ pub(crate) const MAX_TIME_MS: TimeMs = i64::MAX / 1_000;
 pub struct Steps {
     pub start: TimeMs,
     pub end: TimeMs,
-    /// In milliseconds.
+    /// The interval between two evaluation times, in milliseconds.
     pub step: TimeMs,
 }
 

@@ -18,11 +18,13 @@ pub fn syntax_tree(query: &str) -> Result<Json, Error> {
     Ok(tree)
 }
 
-/// Changes what the parser writes in another way than Prometheus.
+/// Rewrites the parser's JSON of a syntax tree wherever it differs from that of Prometheus.
 fn complete(node: &mut Json) {
     match node {
         Json::Object(fields) => {
-            fields.values_mut().for_each(complete);
+            for field in fields.values_mut() {
+                complete(field);
+            }
             match fields.get("type").and_then(Json::as_str) {
                 Some("vectorSelector" | "matrixSelector") => complete_selector(fields),
                 Some("subquery") => {
@@ -56,7 +58,11 @@ fn complete(node: &mut Json) {
                 fields.insert("include".into(), included);
             }
         }
-        Json::Array(nodes) => nodes.iter_mut().for_each(complete),
+        Json::Array(nodes) => {
+            for node in nodes {
+                complete(node);
+            }
+        }
         _ => {}
     }
 }

@@ -57,7 +57,8 @@ impl Callees {
         Ok(callees)
     }
 
-    /// Looks up those of some addresses that have no name yet, in a range of up to two hours.
+    /// Looks up the service names of the given addresses that have none yet, from the exemplars in
+    /// a time range of up to two hours.
     pub async fn add(
         &mut self,
         source: &dyn SpanSource,
@@ -67,7 +68,7 @@ impl Callees {
         addresses: BTreeSet<&str>,
     ) -> Result<(), SourceError> {
         let unnamed = addresses.into_iter().filter(|address| !self.is_named(address));
-        let unnamed = Vec::from_iter(unnamed.map(String::from));
+        let unnamed: Vec<_> = unnamed.map(String::from).collect();
         if unnamed.is_empty() {
             return Ok(());
         }
@@ -79,18 +80,21 @@ impl Callees {
         Ok(())
     }
 
-    /// Joins the exemplars of both ends of calls.
+    /// Learns which service has which address, by joining the exemplars of callers and callees on
+    /// their span ids.
     fn learn(&mut self, found: &ExemplarSet, naming: &Naming) {
-        found.infos.iter().for_each(|reason| self.warn(reason));
+        for reason in &found.infos {
+            self.warn(reason);
+        }
         // Two numbers are compared faster than two arrays.
         let key_of = |Exemplar { ids, .. }: &Exemplar| {
             (u64::from_ne_bytes(ids.span), u128::from_ne_bytes(ids.trace))
         };
         let (inbound, outbound): (Vec<_>, Vec<_>) =
             found.series.iter().partition(|series| series.labels.get(PEER).is_none());
-        let [received, sent] = [&inbound, &outbound].map(|all| {
+        let [received, sent] = [&inbound, &outbound].map(|side| {
             let mut calls = Vec::new();
-            for (at, series) in all.iter().enumerate() {
+            for (at, series) in side.iter().enumerate() {
                 calls.extend(series.exemplars.iter().map(|call| (key_of(call), at)));
             }
             calls.sort_unstable_by_key(|(key, _)| *key);
@@ -104,14 +108,16 @@ impl Callees {
             matched.extend(call.map(|(_, caller)| (*caller, callee)));
         }
         matched.sort_unstable();
-        let label = |of: &SeriesExemplars, name| of.labels.get(name).unwrap_or_default().to_owned();
-        for alike in matched.chunk_by(|a, b| a == b) {
-            let (caller, callee) = alike[0];
+        let label =
+            |series: &SeriesExemplars, name| series.labels.get(name).unwrap_or_default().to_owned();
+        for same_pair in matched.chunk_by(|a, b| a == b) {
+            let (caller, callee) = same_pair[0];
             let reached = self.reached.entry(label(outbound[caller], PEER)).or_default();
-            let ends = [outbound[caller], inbound[callee]].map(|of| label(of, &naming.service));
-            *reached.entry(ends.into()).or_default() += alike.len();
+            let ends =
+                [outbound[caller], inbound[callee]].map(|series| label(series, &naming.service));
+            *reached.entry(ends.into()).or_default() += same_pair.len();
         }
-        self.services.extend(inbound.iter().map(|of| label(of, &naming.service)));
+        self.services.extend(inbound.iter().map(|series| label(series, &naming.service)));
     }
 
     fn warn(&mut self, reason: &str) {
@@ -152,7 +158,7 @@ impl Callees {
         let own = label(&naming.service);
         let kind = PeerKind::from_name(label(PEER_KIND));
         let peer = labels.get(PEER).unwrap_or(OTHER);
-        let known = (kind == PeerKind::Host).then(|| self.service_at(peer, own)).flatten();
+        let known = if kind == PeerKind::Host { self.service_at(peer, own) } else { None };
         let peer = known.map_or_else(|| Node { name: peer.into(), kind }, service);
         if label(&naming.kind) == SpanKind::Consumer.name() {
             [peer, service(own)]
@@ -165,11 +171,14 @@ impl Callees {
         self.service_at(address, "").is_some()
     }
 
+    /// Returns the name of the service that `caller` reaches at an address, if it is known.
+    ///
     /// The caller's own calls count first, because an address such as `localhost:8080` means
     /// different things to different callers.
     fn service_at(&self, address: &str, caller: &str) -> Option<&str> {
         let reached = self.reached.get(address).into_iter().flatten();
-        let most = reached.max_by_key(|((of, _), calls)| (of == caller, **calls));
+        let most =
+            reached.max_by_key(|((known_caller, _), calls)| (known_caller == caller, **calls));
         // Kubernetes and Docker Compose name hosts after their services.
         let by_name = || match address.split(':').next()?.split('.').collect::<Vec<_>>()[..] {
             [name] | [name, _, "svc", ..] => self.services.get(name),
@@ -214,13 +223,13 @@ mod tests {
         callees.learn(&ExemplarSet { series, ..ExemplarSet::default() }, &naming);
         for (series, expected) in calls {
             assert_eq!(callees.ends(&series.labels, &naming)[1].name, expected);
-            let of_callee = |name: &str| {
+            let matcher_for = |name: &str| {
                 let pattern = callees.peer_pattern(&BTreeSet::from([name.to_owned()]));
                 Matcher::new(PEER, MatchOp::Regex, pattern).unwrap()
             };
             let peer = series.labels.get(PEER).unwrap();
-            assert!(of_callee(expected).matches(peer), "{peer}");
-            assert!(!of_callee("web").matches(peer), "{peer}");
+            assert!(matcher_for(expected).matches(peer), "{peer}");
+            assert!(!matcher_for("web").matches(peer), "{peer}");
         }
     }
 }

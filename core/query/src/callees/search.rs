@@ -14,14 +14,14 @@ use crate::source::{
 };
 use crate::steps::Steps;
 
-/// The exemplars of a group are stored by the hour.
+/// One hour, which is the period by which the exemplars of a group are stored.
 const HOUR_MS: TimeMs = 3_600_000;
 /// How far before the end of the range addresses are looked up.
 const MAX_RANGE_MS: TimeMs = 14 * 24 * HOUR_MS;
 const MAX_EARLIER_HOURS: usize = 12;
-/// The number of steps in which it is read when each address had calls.
+/// The most steps of the query that finds out in which hours each address had calls.
 const MAX_STEPS: i64 = 48;
-/// The number of addresses that one matcher lists. For more, all addresses are read.
+/// The most addresses that one matcher lists. For more, the exemplars of all addresses are read.
 const MAX_LISTED: usize = 500;
 
 pub(super) struct Search<'a> {
@@ -31,7 +31,8 @@ pub(super) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// After an error, `callees` has what was learned until then.
+    /// Learns the names of the addresses that were called in a time range, and adds them to
+    /// `callees`. After an error, `callees` has what was learned until then.
     pub(super) async fn run(
         &self,
         range: Range<TimeMs>,
@@ -65,13 +66,13 @@ impl Search<'_> {
         Range { start, end }: Range<TimeMs>,
         addresses: Option<Matcher>,
     ) -> Result<ExemplarSet, SourceError> {
-        let matchers = Vec::from_iter(addresses);
+        let matchers = addresses.into_iter().collect();
         let selection = Selection { tenant: self.tenant.clone(), matchers, start, end };
         self.source.call_exemplars(&selection).await
     }
 
-    /// Adds the addresses that had calls in a range that ends with an hour. The hour before it is
-    /// read too, for pods that ended right after its start.
+    /// Adds to `unnamed` the addresses that had calls in a range, which ends on a full hour. The
+    /// hour before the range is read too, for pods that ended right after its start.
     async fn add_earlier_addresses(
         &self,
         range: Range<TimeMs>,
@@ -113,11 +114,12 @@ fn start_of_hour(time_ms: TimeMs) -> TimeMs {
     time_ms.saturating_sub(time_ms.rem_euclid(HOUR_MS))
 }
 
-/// `None` if the addresses are too many for a matcher.
+/// Returns a matcher for the `peer` label that matches any of the addresses, or `None` if there are
+/// too many for one matcher.
 pub(super) fn any_of(addresses: &[String]) -> Option<Matcher> {
     if addresses.len() > MAX_LISTED {
         return None;
     }
-    let escaped = Vec::from_iter(addresses.iter().map(|address| regex_syntax::escape(address)));
+    let escaped: Vec<_> = addresses.iter().map(|address| regex_syntax::escape(address)).collect();
     Matcher::new(PEER, MatchOp::Regex, escaped.join("|")).ok()
 }

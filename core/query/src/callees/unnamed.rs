@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::TimeMs;
 
-/// The number of hours in which one address is looked up. A foreign host never gets a name.
+/// The most hours in which one address is looked up. Without this limit, an external host, which
+/// never gets a name, would be looked up in every hour.
 const MAX_ATTEMPTS: usize = 2;
 
 #[derive(Debug, Default)]
@@ -16,7 +17,7 @@ pub(super) struct UnnamedAddresses(BTreeMap<String, Address>);
 
 #[derive(Debug, Default)]
 struct Address {
-    /// The starts of the hours that have calls to it, and were not read yet.
+    /// The starts of the hours that have calls to this address, and were not read yet.
     hours_ms: BTreeSet<TimeMs>,
     attempts: usize,
 }

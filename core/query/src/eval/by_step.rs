@@ -16,9 +16,9 @@ use crate::json::Float;
 use crate::source::Grouping;
 
 pub(crate) enum ByStepKind {
-    /// With the quantile at each evaluation time.
+    /// `quantile`, with its parameter at each evaluation time.
     Quantile(Vec<f64>),
-    /// With the label that gets the values.
+    /// `count_values`, with the name of the label that gets the values.
     CountValues(String),
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct ByStep {
     /// The labels of each group with its rows.
     groups: Vec<(Labels, Vec<usize>)>,
     labels: Vec<Labels>,
-    /// For `count_values`: the row of each result.
+    /// The output row of each label set that `count_values` has produced so far.
     counted: HashMap<Labels, usize>,
     out: Columns,
     meter: Meter,
@@ -70,10 +70,10 @@ impl Operator for ByStep {
             ByStepKind::Quantile(quantiles) => {
                 let mut row = Columns::absent(1, width, meter)?;
                 for (step, q) in quantiles.iter().enumerate() {
-                    let mut all: Vec<f64> = values(step).collect();
+                    let mut group_values: Vec<f64> = values(step).collect();
                     let (results, present) = row.row_mut(0);
-                    present[step] = !all.is_empty();
-                    results[step] = quantile(*q, &mut all);
+                    present[step] = !group_values.is_empty();
+                    results[step] = quantile(*q, &mut group_values);
                 }
                 found_labels.push(labels.clone());
                 out.append(row);
@@ -87,7 +87,7 @@ impl Operator for ByStep {
                         // already.
                         meter.take(value.size().saturating_sub(1))?;
                         let mut labels = labels.clone();
-                        labels.set(label.as_str(), written(value));
+                        labels.set(label.as_str(), label_value(value));
                         // Groups that differ only in this label are one now.
                         let row = match counted.get(&labels) {
                             Some(row) => *row,
@@ -111,15 +111,14 @@ impl Operator for ByStep {
 
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
         if let ByStepKind::Quantile(quantiles) = &self.kind {
-            let invalid = quantiles.iter().filter(|q| !(0.0..=1.0).contains(*q));
-            invalid.for_each(|q| notes.invalid_quantile(*q));
+            notes.check_quantiles(quantiles);
         }
         Ok(Operand::Vector(Frame { labels: self.labels, columns: self.out }.merge_equal_rows()?))
     }
 }
 
-/// A value as Prometheus writes it into a label.
-fn written(value: Cell) -> String {
+/// Formats a value as Prometheus writes it into a label.
+fn label_value(value: Cell) -> String {
     match value {
         Cell::Float(value) => Float(value).to_string(),
         Cell::Histogram(histogram) => histogram.to_string(),

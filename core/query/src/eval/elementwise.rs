@@ -2,7 +2,7 @@
 
 use crate::plan::{Arithmetic, BinaryOp, Comparison};
 
-/// The operation on two numbers.
+/// A binary operation on two floats.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Elementwise {
     Compute(fn(f64, f64) -> f64),

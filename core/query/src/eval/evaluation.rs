@@ -46,13 +46,13 @@ pub(crate) struct Evaluation {
 #[derive(Clone)]
 pub(crate) enum Instruction {
     Op(Op),
-    /// Pushes a function of each series. Without one, it pushes the latest samples.
+    /// Pushes a range function of each series, or their latest samples if `function` is `None`.
     Function {
         series: Arc<[Samples]>,
         ranges: SelectorRanges,
         function: Option<RangeFunction>,
     },
-    /// Pushes what a source has computed.
+    /// Pushes rows that the series source has already computed (pushdown).
     Rows(Arc<Operand>),
     /// Pops two vectors of different series, and pushes all of them.
     Union,
@@ -67,7 +67,7 @@ struct Running {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// The number of cells that this portion computed.
+    /// The program has not finished. The number is that of the cells that this portion computed.
     More(usize),
     Done,
 }
@@ -91,7 +91,8 @@ impl Evaluation {
         Evaluation { steps, program, stack: Vec::new(), running: None, meter, notes }
     }
 
-    /// Does one portion of the work.
+    /// Runs the program until it has computed about [`PORTION`] cells or has finished, so that the
+    /// caller can yield in between.
     pub(crate) fn advance(&mut self) -> Result<Progress, Error> {
         let mut touched = 0;
         while touched < PORTION {
@@ -133,12 +134,12 @@ impl Evaluation {
                 self.push(Arc::unwrap_or_clone(rows))
             }
             Instruction::Union => {
-                let all = self.pop_two_as_one()?;
-                self.push(Operand::Vector(all.merge_equal_rows()?))
+                let union = self.pop_two_as_one()?;
+                self.push(Operand::Vector(union.merge_equal_rows()?))
             }
             Instruction::Merge(aggregation) => {
-                let all = self.pop_two_as_one()?;
-                self.push(Operand::Vector(all))?;
+                let union = self.pop_two_as_one()?;
+                self.push(Operand::Vector(union))?;
                 self.aggregate(&aggregation)
             }
         }
@@ -167,7 +168,9 @@ impl Evaluation {
             Op::Deviation { is_root, grouping } => self.deviation(is_root, &grouping),
             Op::Ones => {
                 let mut frame = self.pop_vector()?;
-                (0..frame.rows()).for_each(|row| frame.columns.row_mut(row).0.fill(1.0));
+                for row in 0..frame.rows() {
+                    frame.columns.row_mut(row).0.fill(1.0);
+                }
                 self.push(Operand::Vector(frame))
             }
             Op::Map(function) => self.map_floats(Mapping::Value(function.compute())),
@@ -301,14 +304,14 @@ impl Evaluation {
     fn histogram_quantile(&mut self) -> Result<(), Error> {
         let buckets = self.pop_unconverted()?;
         let function = HistogramFunction::Quantile(self.pop_scalar()?);
-        self.ask_histograms(function, buckets)
+        self.apply_histogram_function(function, buckets)
     }
 
     fn histogram_fraction(&mut self) -> Result<(), Error> {
         let buckets = self.pop_unconverted()?;
         let upper = self.pop_scalar()?;
         let function = HistogramFunction::Fraction(self.pop_scalar()?, upper);
-        self.ask_histograms(function, buckets)
+        self.apply_histogram_function(function, buckets)
     }
 
     fn aggregate(&mut self, aggregation: &Aggregation) -> Result<(), Error> {
@@ -328,7 +331,7 @@ impl Evaluation {
         )?)
     }
 
-    fn ask_histograms(
+    fn apply_histogram_function(
         &mut self,
         function: HistogramFunction,
         buckets: Operand,
@@ -429,31 +432,31 @@ impl Evaluation {
         self.pop_unconverted()?.with_plain_rows(&self.meter)
     }
 
-    /// Pops an operand that may be histograms.
+    /// Pops an operand as it is, without converting classic histograms into one series per bucket.
     fn pop_unconverted(&mut self) -> Result<Operand, Error> {
         self.stack.pop().ok_or_else(wrong_operands)
     }
 
     fn pop_two_as_one(&mut self) -> Result<Frame, Error> {
         let second = self.pop_vector()?;
-        let mut all = self.pop_vector()?;
-        all.append(second);
-        Ok(all)
+        let mut union = self.pop_vector()?;
+        union.append(second);
+        Ok(union)
     }
 
     fn pop_vector(&mut self) -> Result<Frame, Error> {
         self.pop_unconverted()?.into_frame(&self.meter)
     }
 
-    /// Pops a vector, and leaves its native histograms out.
+    /// Pops a vector, and drops its native histograms.
     fn pop_floats(&mut self) -> Result<Frame, Error> {
         let mut frame = self.pop_vector()?;
         frame.columns.remove_histograms();
         Ok(frame)
     }
 
-    /// Pops a vector for an aggregation, and leaves its native histograms out with a note that says
-    /// so.
+    /// Pops a vector for the named aggregation, and drops its native histograms with an info that
+    /// says so.
     fn pop_floats_for(&mut self, aggregation: &str) -> Result<Frame, Error> {
         let mut frame = self.pop_vector()?;
         if frame.columns.remove_histograms() {

@@ -50,7 +50,7 @@ impl Cell {
     }
 
     #[inline]
-    pub(crate) fn of(value: f64, histogram: Option<&SharedHistogram>) -> Self {
+    pub(crate) fn new(value: f64, histogram: Option<&SharedHistogram>) -> Self {
         histogram.map_or(Cell::Float(value), |histogram| Cell::Histogram(histogram.clone()))
     }
 
@@ -59,7 +59,8 @@ impl Cell {
         matches!((self, other), (Cell::Histogram(a), Cell::Histogram(b)) if a.is_same(b))
     }
 
-    /// The work that computing with it takes, as a number of floats.
+    /// The cost of computing with this cell, counted in floats: 1 for a float, more for a
+    /// histogram.
     #[inline]
     pub(crate) fn size(&self) -> usize {
         match self {
@@ -70,7 +71,8 @@ impl Cell {
 }
 
 impl Columns {
-    /// `values` and `present` have `width` cells for each row.
+    /// Creates a matrix from its cells, row by row. `values` and `present` have `width` cells for
+    /// each row.
     pub(crate) fn new(
         width: usize,
         values: Vec<f64>,
@@ -105,7 +107,9 @@ impl Columns {
     pub(crate) fn steps_with_values(&self) -> Vec<bool> {
         let mut found = vec![false; self.width];
         for row in self.present.chunks_exact(self.width.max(1)) {
-            found.iter_mut().zip(row).for_each(|(any, present)| *any |= present);
+            for (has_value, present) in found.iter_mut().zip(row) {
+                *has_value |= present;
+            }
         }
         found
     }
@@ -115,7 +119,8 @@ impl Columns {
         (&mut self.values[cells.clone()], &mut self.present[cells])
     }
 
-    /// The value is NaN if the cell has a histogram.
+    /// Returns the value of a cell, or `None` if it has none. The value is NaN if the cell has a
+    /// histogram.
     pub(crate) fn cell(&self, row: usize, step: usize) -> Option<f64> {
         let cell = row * self.width + step;
         self.present[cell].then(|| self.values[cell])
@@ -123,16 +128,17 @@ impl Columns {
 
     #[inline]
     pub(crate) fn float_or_histogram(&self, row: usize, step: usize) -> Option<Cell> {
-        Some(Cell::of(self.cell(row, step)?, self.natives.get(row * self.width + step)))
+        Some(Cell::new(self.cell(row, step)?, self.natives.get(row * self.width + step)))
     }
 
     #[inline]
     pub(crate) fn histogram(&self, row: usize, step: usize) -> Option<&SharedHistogram> {
         let cell = row * self.width + step;
-        self.natives.get(cell).filter(|_| self.present[cell])
+        let histogram = self.natives.get(cell)?;
+        self.present[cell].then_some(histogram)
     }
 
-    /// It may have histograms of cells that were removed.
+    /// The native histograms by cell index. They may include those of cells that were removed.
     pub(crate) fn natives(&self) -> &NativeColumn {
         &self.natives
     }
@@ -141,19 +147,24 @@ impl Columns {
     pub(crate) fn set(&mut self, row: usize, step: usize, value: Option<Cell>) {
         let cell = row * self.width + step;
         self.present[cell] = value.is_some();
-        let histogram;
-        (self.values[cell], histogram) = match value {
+        let (float, histogram) = match value {
             None => (0.0, None),
             Some(Cell::Float(value)) => (value, None),
             Some(Cell::Histogram(histogram)) => (f64::NAN, Some(histogram)),
         };
+        self.values[cell] = float;
         self.natives.set(cell, histogram);
     }
 
     /// Removes the cells with histograms, and returns whether there were any.
     pub(crate) fn remove_histograms(&mut self) -> bool {
         let natives = std::mem::take(&mut self.natives);
-        natives.iter().filter(|(cell, _)| std::mem::take(&mut self.present[*cell])).count() > 0
+        let mut has_removed = false;
+        for (cell, _) in natives.iter() {
+            has_removed |= self.present[cell];
+            self.present[cell] = false;
+        }
+        has_removed
     }
 
     /// Turns the cells with histograms into floats.
@@ -212,7 +223,7 @@ impl Frame {
         Frame { labels: Vec::new(), columns: Columns { width, ..Columns::default() } }
     }
 
-    /// Adds rows, whose labels may then repeat.
+    /// Appends the rows of another frame. Rows may have equal labels afterwards.
     pub(crate) fn append(&mut self, other: Frame) {
         if self.labels.is_empty() {
             *self = other;
@@ -275,7 +286,9 @@ impl Frame {
             .labels
             .windows(2)
             .any(|pair| METADATA.iter().any(|name| pair[0].get(name) != pair[1].get(name)));
-        self.labels.iter_mut().for_each(drop_metadata);
+        for labels in &mut self.labels {
+            drop_metadata(labels);
+        }
         names_differ
     }
 }

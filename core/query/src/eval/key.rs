@@ -7,15 +7,15 @@ use tributary_model::{Labels, METRIC_NAME};
 use crate::plan::Matching;
 use crate::source::Grouping;
 
-/// Names and values, sorted by name.
+/// The labels by which a series is grouped or matched, as names and values sorted by name.
 pub(crate) type Key<'a> = Vec<(&'a str, &'a str)>;
 
 /// The rule that selects the labels of a key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeyOf<'n> {
-    /// Only these labels; names are sorted.
+    /// The key has only the listed labels, whose names are sorted.
     Only(&'n [String]),
-    /// All labels except these and the metric name; names are sorted.
+    /// The key has all labels except the metric name and the listed ones, whose names are sorted.
     AllBut(&'n [String]),
 }
 
@@ -80,10 +80,10 @@ mod tests {
     fn keys_hold_the_labels_that_the_rule_names() {
         let labels = Labels::from_pairs([("__name__", "up"), ("a", "1"), ("b", "2")]);
         let names = |list: &[&str]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let of_a = names(&["a", "z"]);
-        let of_name = names(&["__name__"]);
-        assert_eq!(KeyOf::Only(&of_a).key(&labels), [("a", "1")]);
-        assert_eq!(KeyOf::Only(&of_name).key(&labels), [("__name__", "up")]);
-        assert_eq!(KeyOf::AllBut(&of_a).key(&labels), [("b", "2")]);
+        let a_and_z = names(&["a", "z"]);
+        let only_name = names(&["__name__"]);
+        assert_eq!(KeyOf::Only(&a_and_z).key(&labels), [("a", "1")]);
+        assert_eq!(KeyOf::Only(&only_name).key(&labels), [("__name__", "up")]);
+        assert_eq!(KeyOf::AllBut(&a_and_z).key(&labels), [("b", "2")]);
     }
 }

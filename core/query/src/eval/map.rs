@@ -9,9 +9,9 @@ use crate::error::Error;
 pub(crate) enum Mapping {
     Value(fn(f64) -> f64),
     WithScalar(fn(f64, f64) -> f64, Vec<f64>),
-    /// Least and greatest value.
+    /// `clamp`, with the least and the greatest value at each evaluation time.
     Clamp(Vec<f64>, Vec<f64>),
-    /// The evaluation times, in seconds.
+    /// Replaces each value by its evaluation time. The numbers are those times, in seconds.
     Replace(Vec<f64>),
 }
 
@@ -28,12 +28,15 @@ impl Operator for Map {
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let (values, present) = self.frame.columns.row_mut(unit);
         match &self.mapping {
-            Mapping::Value(f) => values.iter_mut().for_each(|value| *value = f(*value)),
+            Mapping::Value(f) => {
+                for value in values.iter_mut() {
+                    *value = f(*value);
+                }
+            }
             Mapping::WithScalar(f, scalars) => {
-                values
-                    .iter_mut()
-                    .zip(scalars)
-                    .for_each(|(value, scalar)| *value = f(*value, *scalar));
+                for (value, scalar) in values.iter_mut().zip(scalars) {
+                    *value = f(*value, *scalar);
+                }
             }
             Mapping::Clamp(least, greatest) => {
                 let cells = values.iter_mut().zip(present).zip(least.iter().zip(greatest));
@@ -52,17 +55,17 @@ impl Operator for Map {
     }
 }
 
-/// NaN if one of them is.
+/// Returns the greater of two numbers, or NaN if either is NaN.
 pub(crate) fn at_least(value: f64, least: f64) -> f64 {
     if value.is_nan() || least.is_nan() { f64::NAN } else { value.max(least) }
 }
 
-/// NaN if one of them is.
+/// Returns the lesser of two numbers, or NaN if either is NaN.
 pub(crate) fn at_most(value: f64, greatest: f64) -> f64 {
     if value.is_nan() || greatest.is_nan() { f64::NAN } else { value.min(greatest) }
 }
 
-/// Rounds to a multiple; halves are rounded up.
+/// Rounds a value to the nearest multiple of `to`. Halves are rounded up.
 pub(crate) fn round(value: f64, to: f64) -> f64 {
     let inverse = 1.0 / to;
     (value * inverse + 0.5).floor() / inverse

@@ -7,8 +7,9 @@ use crate::answer::SampleCounts;
 use crate::error::Error;
 use crate::memory::{MemoryCheck, POINT_BYTES};
 
-/// The counters never decrease, so the limit applies to both the memory and the work of a query.
-/// Clones share them.
+/// Counts the samples that one query reads and computes, and enforces its limit. The counters never
+/// decrease, so the limit applies to both the memory and the work of a query. Clones share the
+/// counters.
 #[derive(Clone, Debug)]
 pub(crate) struct Meter {
     counters: Arc<Counters>,
@@ -27,7 +28,8 @@ impl Meter {
         Meter { counters: Arc::default(), limit, memory }
     }
 
-    /// Counts samples. Call this before allocating memory for them.
+    /// Counts samples towards the query's limit, and fails if it is exceeded. Call this before
+    /// allocating memory for them.
     pub(crate) fn take(&self, samples: usize) -> Result<(), Error> {
         let used = self.counters.used.fetch_add(samples, Ordering::Relaxed).saturating_add(samples);
         if used > self.limit {
@@ -45,7 +47,8 @@ impl Meter {
         Ok(self.memory.check_more(samples.saturating_mul(POINT_BYTES))?)
     }
 
-    /// The check of the memory that the query really has, whatever was counted here.
+    /// The check of the memory that the query has really allocated, independently of the counted
+    /// samples.
     pub(crate) fn memory(&self) -> &MemoryCheck {
         &self.memory
     }

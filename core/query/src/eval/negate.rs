@@ -26,10 +26,15 @@ impl Operator for Negate {
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let (values, _) = self.frame.columns.row_mut(unit);
-        values.iter_mut().for_each(|value| *value = -*value);
+        for value in values.iter_mut() {
+            *value = -*value;
+        }
         let steps = values.len();
         let mut work = values.len();
-        for step in (0..steps).filter(|_| self.has_histograms) {
+        if !self.has_histograms {
+            return Ok(work);
+        }
+        for step in 0..steps {
             let Some(histogram) = self.frame.columns.histogram(unit, step) else { continue };
             let negated = Cell::computed(scaled(histogram, |number| -number, true), &self.meter)?;
             work += negated.size();

@@ -61,7 +61,8 @@ impl Operand {
         }
     }
 
-    /// Turns histograms into a series for each bucket.
+    /// Converts classic histograms into a vector with one series for each bucket. Other operands
+    /// are returned unchanged.
     pub(crate) fn with_plain_rows(self, meter: &Meter) -> Result<Self, Error> {
         Ok(match self {
             Operand::Histograms(histograms) => Operand::Vector(histograms.into_frame(meter)?),

@@ -56,7 +56,7 @@ impl RunningMean {
     }
 }
 
-/// The quantile of values, between the two that are nearest. It sorts them.
+/// Computes the quantile `q` of values by interpolating between the two nearest. It sorts `values`.
 pub(crate) fn quantile(q: f64, values: &mut [f64]) -> f64 {
     if q.is_nan() || values.is_empty() {
         return f64::NAN;
@@ -75,7 +75,9 @@ pub(crate) fn quantile(q: f64, values: &mut [f64]) -> f64 {
 
 pub(crate) fn variance(values: &[f64]) -> f64 {
     let mut spread = Spread::default();
-    values.iter().for_each(|value| spread.add(*value));
+    for value in values {
+        spread.add(*value);
+    }
     spread.variance()
 }
 
@@ -101,7 +103,8 @@ impl Spread {
     }
 }
 
-/// The slope per second of the line with the least squared distance, and its value at a time.
+/// Fits a line to samples by least squares. Returns its slope per second, and its value at the time
+/// `at`.
 pub(crate) fn regression(values: &[f64], times: &[TimeMs], at: TimeMs) -> (f64, f64) {
     let first = values[0];
     if values.iter().all(|value| *value == first) {
@@ -126,7 +129,9 @@ mod tests {
 
     fn mean(values: &[f64]) -> f64 {
         let mut state = RunningMean::default();
-        values.iter().for_each(|&value| state.add(value));
+        for &value in values {
+            state.add(value);
+        }
         state.mean()
     }
 

@@ -19,8 +19,16 @@ pub(crate) struct Top {
     kept_first: KeptFirst,
     /// The rows of each group, sorted by labels.
     groups: Vec<Vec<usize>>,
-    /// The values at the current evaluation time, each with its position in the group and its row.
-    present: Vec<(f64, usize, usize)>,
+    /// The values of the current group at the current evaluation time.
+    present: Vec<Candidate>,
+}
+
+/// A value that may be among those that are kept.
+struct Candidate {
+    value: f64,
+    /// The position of the series in its group, which is sorted by labels.
+    position: usize,
+    row: usize,
 }
 
 impl Top {
@@ -43,7 +51,9 @@ impl Top {
             groups.entry(rule.key(labels)).or_default().push(row);
         }
         let mut groups: Vec<_> = groups.into_values().collect();
-        groups.iter_mut().for_each(|rows| rows.sort_by_key(|row| &input.labels[*row]));
+        for rows in &mut groups {
+            rows.sort_by_key(|row| &input.labels[*row]);
+        }
         let counts = counts.into_iter().map(|count| count as usize).collect();
         Ok(Top { input, counts, kept_first, groups, present: Vec::new() })
     }
@@ -58,18 +68,21 @@ impl Operator for Top {
         let rows = &self.groups[unit / self.counts.len()];
         let step = unit % self.counts.len();
         let columns = &mut self.input.columns;
-        let present = rows.iter().enumerate();
-        let present = present.filter_map(|(at, row)| Some((columns.cell(*row, step)?, at, *row)));
         self.present.clear();
-        self.present.extend(present);
+        for (position, &row) in rows.iter().enumerate() {
+            if let Some(value) = columns.cell(row, step) {
+                self.present.push(Candidate { value, position, row });
+            }
+        }
         let kept = self.counts[step];
         if kept < self.present.len() {
             // Among equal values, the series whose labels sort first are kept.
-            let order = |a: &(f64, usize, usize), b: &(f64, usize, usize)| {
-                order(self.kept_first, a.0, b.0).then(a.1.cmp(&b.1))
-            };
-            self.present.select_nth_unstable_by(kept, order);
-            self.present[kept..].iter().for_each(|(_, _, row)| columns.remove(*row, step));
+            self.present.select_nth_unstable_by(kept, |a, b| {
+                order(self.kept_first, a.value, b.value).then(a.position.cmp(&b.position))
+            });
+            for dropped in &self.present[kept..] {
+                columns.remove(dropped.row, step);
+            }
         }
         Ok(rows.len())
     }

@@ -17,14 +17,14 @@ pub struct FineHistogram<'a> {
 /// The statistic that `histogram_quantile` or `histogram_fraction` computes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Statistic {
-    /// The number is from 0 to 1.
+    /// A quantile of the durations, from 0 to 1.
     Quantile(f64),
     /// The share of the calls between two durations.
     Fraction(f64, f64),
 }
 
 impl FineHistogram<'_> {
-    /// The result is NaN if the histogram is empty.
+    /// Computes a quantile or a fraction of the histogram. The result is NaN if it is empty.
     pub fn statistic(self, statistic: Statistic) -> f64 {
         match statistic {
             Statistic::Quantile(quantile) => self.quantile(quantile),
@@ -65,20 +65,20 @@ impl FineHistogram<'_> {
         calls(&self.units[..at]) + share * calls(inside)
     }
 
-    /// The result is NaN if the histogram is empty.
+    /// Computes a quantile (0 to 1) of the durations. The result is NaN if the histogram is empty.
     pub fn quantile(self, quantile: f64) -> f64 {
-        let all = sum(self.units);
-        if all == 0 {
+        let total = sum(self.units);
+        if total == 0 {
             return f64::NAN;
         }
         // High quantiles are the usual ones, so the search begins at the top.
-        let rank = quantile * all as f64;
-        let mut below = all;
-        let is_it = |units: &u64| {
+        let rank = quantile * total as f64;
+        let mut below = total;
+        let has_rank = |units: &u64| {
             below = below.wrapping_sub(*units);
             *units > 0 && (below == 0 || (below as f64) < rank)
         };
-        let at = self.units.iter().rposition(is_it).unwrap_or(0);
+        let at = self.units.iter().rposition(has_rank).unwrap_or(0);
         let share = (rank - below as f64) / self.units[at] as f64;
         match self.bounds_of(self.first + at) {
             (lower, f64::INFINITY) => lower,
@@ -106,26 +106,26 @@ mod tests {
     use super::*;
 
     /// The buckets end at 1, 4, 16 and 64.
-    fn of(first: usize, calls: &[u64], statistic: Statistic) -> f64 {
-        let units = Vec::from_iter(calls.iter().map(|calls| calls * SPAN_WEIGHT));
+    fn compute(first: usize, calls: &[u64], statistic: Statistic) -> f64 {
+        let units: Vec<_> = calls.iter().map(|calls| calls * SPAN_WEIGHT).collect();
         FineHistogram { bounds: &[1.0, 4.0, 16.0, 64.0], first, units: &units }.statistic(statistic)
     }
 
     #[test]
     fn quantiles_are_interpolated_exponentially() {
-        let quantiles =
-            [0.0, 0.25, 0.5, 0.75, 1.0].map(|q| of(0, &[0, 2, 0, 2, 0], Statistic::Quantile(q)));
+        let quantiles = [0.0, 0.25, 0.5, 0.75, 1.0]
+            .map(|q| compute(0, &[0, 2, 0, 2, 0], Statistic::Quantile(q)));
         assert_eq!(quantiles, [1.0, 2.0, 4.0, 32.0, 64.0]);
-        assert_eq!([0, 4].map(|first| of(first, &[1], Statistic::Quantile(0.5))), [0.5, 64.0]);
-        assert!(of(0, &[0], Statistic::Quantile(0.5)).is_nan());
+        assert_eq!([0, 4].map(|first| compute(first, &[1], Statistic::Quantile(0.5))), [0.5, 64.0]);
+        assert!(compute(0, &[0], Statistic::Quantile(0.5)).is_nan());
     }
 
     #[test]
     fn fractions_are_the_inverse_of_quantiles() {
-        let up_to = |upper| of(1, &[2, 0, 2], Statistic::Fraction(f64::NEG_INFINITY, upper));
+        let up_to = |upper| compute(1, &[2, 0, 2], Statistic::Fraction(f64::NEG_INFINITY, upper));
         assert_eq!([0.5, 2.0, 4.0, 32.0, 100.0].map(up_to), [0.0, 0.25, 0.5, 0.75, 1.0]);
-        let slowest = |upper| of(4, &[1], Statistic::Fraction(0.0, upper));
+        let slowest = |upper| compute(4, &[1], Statistic::Fraction(0.0, upper));
         assert_eq!([-1.0, 1e9, f64::INFINITY].map(slowest), [0.0, 0.0, 1.0]);
-        assert!(of(0, &[], Statistic::Fraction(0.0, 1.0)).is_nan());
+        assert!(compute(0, &[], Statistic::Fraction(0.0, 1.0)).is_nan());
     }
 }

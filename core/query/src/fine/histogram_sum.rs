@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::{FineHistogram, HistogramSeries};
 
-/// All histograms that are added must be from one answer, so that they have the same bounds.
+/// The running sum of fine histograms. All that are added must be from the result of one request,
+/// so that they have the same bounds.
 #[derive(Debug, Default)]
 pub struct HistogramSum {
     bounds: Arc<[f64]>,
@@ -17,7 +18,7 @@ impl HistogramSum {
         series.each_step(|buckets| self.add_step(series, buckets));
     }
 
-    /// Adds what [`HistogramSeries::each_step`] has passed for one step.
+    /// Adds the buckets of one step of a series, as [`HistogramSeries::each_step`] passes them.
     #[inline]
     pub fn add_step(&mut self, series: &HistogramSeries, buckets: &[(usize, u64)]) {
         if self.units.is_empty() {
@@ -60,6 +61,6 @@ mod tests {
         };
         let mut sum = HistogramSum::default();
         sum.add(&series);
-        assert_eq!(Vec::from_iter(sum.histogram().buckets()), [(4.0, 1.0), (16.0, 2.0)]);
+        assert_eq!(sum.histogram().buckets().collect::<Vec<_>>(), [(4.0, 1.0), (16.0, 2.0)]);
     }
 }

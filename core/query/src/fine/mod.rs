@@ -17,7 +17,8 @@ pub use self::histogram_sum::HistogramSum;
 use self::packed_steps::{PackedSteps, PackedStepsWriter};
 pub(crate) use self::step_sums::StepSums;
 
-/// Makes the finished buckets of a series from its sums and their number of steps.
+/// A function that packs the bucket sums of a series into their final form. Its second argument is
+/// the number of steps.
 pub(crate) type Pack = fn(&StepSums, usize) -> PackedSteps;
 
 /// One histogram for each output series of a request and each of its steps.
@@ -39,12 +40,13 @@ pub struct HistogramSeries {
     pub labels: Labels,
     /// For each step, whether the series has a value. Its histogram may be empty nevertheless.
     pub present: Vec<bool>,
-    /// For each step, the request's function of the number of calls.
+    /// For each step, the `rate` or `increase` of the number of calls, as the request asks.
     pub calls: Vec<f64>,
-    /// For each step, the request's function of the spans that were seen. Behind a sampler they are
-    /// fewer than the calls.
+    /// For each step, the `rate` or `increase` of the number of spans that were actually received.
+    /// Behind a sampler they are fewer than the calls.
     pub seen: Vec<f64>,
-    /// For each step, the request's function of the durations, in the unit of the metric.
+    /// For each step, the `rate` or `increase` of the sum of the durations, in the unit of the
+    /// metric.
     pub sums: Vec<f64>,
     /// The upper bounds of all buckets but the last, in the unit of the metric.
     pub(crate) bounds: Arc<[f64]>,
@@ -64,14 +66,17 @@ impl HistogramSeries {
         }
     }
 
-    /// Adds calls of which `calls_up_to` tells, for a step and a duration, how many took at most so
-    /// long. The request's function must be `increase`.
+    /// Adds the calls of a cumulative histogram to each step. `calls_up_to(step, duration)` returns
+    /// how many calls of that step took at most that long. The request's function must be
+    /// `increase`.
     pub(crate) fn add_cumulative(&mut self, calls_up_to: impl Fn(usize, f64) -> Option<f64>) {
         let mut packed = PackedStepsWriter::new(self.present.len(), 0);
         let mut step = 0;
         self.buckets.each_step(|buckets| {
             let mut units = vec![0; self.bounds.len() + 1];
-            buckets.iter().for_each(|(bucket, own)| units[*bucket] = *own);
+            for &(bucket, own) in buckets {
+                units[bucket] = own;
+            }
             if let Some(calls) = calls_up_to(step, f64::INFINITY) {
                 self.present[step] = true;
                 self.calls[step] += calls;
@@ -92,7 +97,7 @@ impl HistogramSeries {
         self.buckets = packed.finish();
     }
 
-    /// Returns a function of the histogram of each step.
+    /// Applies `function` to the histogram of each step, and returns the results.
     pub fn map_steps<T>(&self, mut function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
         let mut results = Vec::with_capacity(self.present.len());
         let mut units = Vec::new();
@@ -121,12 +126,14 @@ impl HistogramSeries {
         &self.bounds
     }
 
-    /// A statistic of the sum of some series for each step. They may be of tenants with different
-    /// bounds, so the sum has only the bounds that all have, which include the grid.
+    /// Computes a statistic of the sum of several series at each step. The series may be of tenants
+    /// with different bounds, so the sum has only the bounds that all have, which include the grid.
     pub(crate) fn statistic_of_sum(parts: &[Self], steps: usize, statistic: Statistic) -> Vec<f64> {
         let mut bounds = parts.first().map(|first| first.bounds.to_vec()).unwrap_or_default();
         for part in parts {
-            bounds.retain(|bound| part.bounds.binary_search_by(|of| of.total_cmp(bound)).is_ok());
+            bounds.retain(|bound| {
+                part.bounds.binary_search_by(|other| other.total_cmp(bound)).is_ok()
+            });
         }
         let mut sums = vec![vec![0u64; bounds.len() + 1]; steps];
         for part in parts {
@@ -146,7 +153,7 @@ impl HistogramSeries {
             .collect()
     }
 
-    /// Returns a function of the sum of all steps' histograms.
+    /// Adds up the histograms of all steps, and applies `function` to the total.
     pub fn map_total<T>(&self, function: impl FnOnce(FineHistogram<'_>) -> T) -> T {
         let mut total = HistogramSum::default();
         total.add(self);

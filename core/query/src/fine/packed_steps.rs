@@ -4,7 +4,8 @@
 use tributary_model::SPAN_WEIGHT;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
-/// For each step, its buckets as the distance from the one before and the units, and then a zero.
+/// The encoded histograms of one series. Each step has its non-empty buckets, each as the distance
+/// from the previous one and its units, and then a zero.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedSteps(Box<[u8]>);
 
@@ -14,12 +15,13 @@ pub(super) struct PackedStepsWriter {
     next: usize,
 }
 
-/// So many buckets are tested for spans at once.
+/// The number of buckets that are tested for spans at once, with one bit for each.
 const STRIDE: usize = u64::BITS as usize;
 const WEIGHT_BITS: u32 = SPAN_WEIGHT.trailing_zeros();
 
 impl PackedStepsWriter {
-    /// `buckets` is about the number of those that have spans, in all steps together.
+    /// Creates a writer with enough capacity for the usual case. `buckets` is about the number of
+    /// non-empty buckets in all steps together.
     pub(super) fn new(steps: usize, buckets: usize) -> Self {
         PackedStepsWriter {
             bytes: Writer::onto(Vec::with_capacity(Self::usual_bytes(steps, buckets))),
@@ -27,17 +29,19 @@ impl PackedStepsWriter {
         }
     }
 
-    /// A bucket with up to 127 spans takes two bytes.
+    /// The usual encoded size of so many steps and non-empty buckets. A bucket with up to 127 spans
+    /// takes two bytes.
     pub(super) fn usual_bytes(steps: usize, buckets: usize) -> usize {
         steps + 2 * buckets
     }
 
-    /// `first` is the bucket to which the first of `units` belongs.
+    /// Writes all buckets of the next step. `first` is the bucket to which the first of `units`
+    /// belongs.
     pub(super) fn add_step(&mut self, first: usize, units: &[u64]) {
         for (start, units) in (first..).step_by(STRIDE).zip(units.chunks(STRIDE)) {
             // Whether a bucket has spans cannot be predicted, so this loop does not branch on it.
             let mut left =
-                units.iter().rev().fold(0, |all, units| all << 1 | u64::from(*units > 0));
+                units.iter().rev().fold(0, |mask, units| mask << 1 | u64::from(*units > 0));
             while left != 0 {
                 let at = left.trailing_zeros() as usize;
                 self.add_bucket(start + at, units[at]);
@@ -47,7 +51,8 @@ impl PackedStepsWriter {
         self.end_step();
     }
 
-    /// The buckets of a step must ascend.
+    /// Writes one bucket of the current step, unless it is empty. The buckets of a step must
+    /// ascend.
     #[inline(always)]
     pub(super) fn add_bucket(&mut self, bucket: usize, units: u64) {
         if units > 0 {

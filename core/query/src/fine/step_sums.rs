@@ -18,23 +18,26 @@ use super::packed_steps::{PackedSteps, PackedStepsWriter};
 
 /// The number of neighbouring buckets that are allocated together.
 const PAGE: usize = 16;
-/// More pages than any layout needs.
+/// The most pages that encoded sums may have. It is more than any layout needs.
 const MAX_PAGES: usize = 2 * Layout::MAX_BOUNDS / PAGE;
-/// Sorting so many listed buckets takes as long as adding up the pages of one step.
+/// The average number of listed buckets per step above which the sums move to pages. Sorting that
+/// many takes as long as adding up the pages of one step.
 const LISTED_PER_STEP: usize = 6;
 /// The capacity with which a list begins, unless there are fewer steps.
 const FIRST_LISTED: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StepSums {
-    /// Steps and buckets with their units, in any order. It is empty once there are pages.
+    /// The sparse form of the sums: additions as (step, bucket, units), in any order. It is empty
+    /// once there are pages.
     listed: Vec<(u32, u16, u64)>,
-    /// Each page has a row for each step and one more. It is empty if its buckets are.
+    /// The dense form of the sums, in pages of neighbouring buckets. A page has a row of
+    /// differences for each step and one more, or no rows if its buckets are empty.
     pages: Vec<Vec<[u64; PAGE]>>,
 }
 
 impl StepSums {
-    /// Adds buckets to some of all `steps`.
+    /// Adds the units of buckets to each step in `to`. `steps` is the total number of steps.
     #[inline(never)]
     pub(crate) fn add_buckets(&mut self, buckets: &[(u16, u64)], to: Range<usize>, steps: usize) {
         let is_few = self.listed.len() + buckets.len() <= LISTED_PER_STEP * steps;
@@ -52,11 +55,11 @@ impl StepSums {
         self.add_to_pages(buckets, to, steps);
     }
 
-    /// The memory of the pages that these buckets need, and that the sums lack.
+    /// The number of bytes of the pages that would have to be allocated to add these buckets.
     pub(crate) fn missing_bytes(&self, buckets: &[(u16, u64)], steps: usize) -> usize {
         let pages = buckets.iter().map(|(bucket, _)| usize::from(*bucket) / PAGE);
         let missing = pages.filter(|page| self.pages.get(*page).is_none_or(Vec::is_empty));
-        BTreeSet::from_iter(missing).len() * (steps + 1) * size_of::<[u64; PAGE]>()
+        missing.collect::<BTreeSet<_>>().len() * (steps + 1) * size_of::<[u64; PAGE]>()
     }
 
     #[cold]
@@ -89,7 +92,8 @@ impl StepSums {
         }
     }
 
-    /// Returns a function of the histogram of each step. `bounds` are those of the buckets.
+    /// Applies `function` to the histogram of each step, and returns the results. `bounds` are the
+    /// upper bounds of the buckets.
     pub(crate) fn map_steps<T>(
         &self,
         bounds: &[f64],
@@ -112,9 +116,9 @@ impl StepSums {
         let mut listed = self.listed.clone();
         listed
             .sort_unstable_by_key(|(step, bucket, _)| u64::from(*step) << 16 | u64::from(*bucket));
-        let mut alike = listed.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)).peekable();
+        let mut same_buckets = listed.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)).peekable();
         for step in 0..steps {
-            while let Some(parts) = alike.next_if(|parts| parts[0].0 as usize == step) {
+            while let Some(parts) = same_buckets.next_if(|parts| parts[0].0 as usize == step) {
                 let units = parts.iter().map(|(.., units)| *units).fold(0, u64::wrapping_add);
                 packed.add_bucket(parts[0].1.into(), units);
             }
@@ -123,7 +127,7 @@ impl StepSums {
         packed.finish()
     }
 
-    /// The most buckets with spans that all steps together have.
+    /// An upper bound for the number of non-empty buckets in all steps together.
     fn max_filled(&self, steps: usize) -> usize {
         let pages = self.pages.iter().filter(|rows| !rows.is_empty()).count();
         self.listed.len() + pages * PAGE * steps
@@ -153,7 +157,9 @@ impl StepSums {
         }
         let mut packed = PackedStepsWriter::new(steps, total.len());
         packed.add_step(0, &total);
-        (1..steps).for_each(|_| packed.end_step());
+        for _ in 1..steps {
+            packed.end_step();
+        }
         packed.finish()
     }
 
@@ -164,10 +170,9 @@ impl StepSums {
         for step in 0..steps {
             for (running, rows) in running.iter_mut().zip(&self.pages[first..]) {
                 if let Some(row) = rows.get(step) {
-                    running
-                        .iter_mut()
-                        .zip(row)
-                        .for_each(|(sum, more)| *sum = sum.wrapping_add(*more));
+                    for (sum, more) in running.iter_mut().zip(row) {
+                        *sum = sum.wrapping_add(*more);
+                    }
                 }
             }
             take(first * PAGE, running.as_flattened());
@@ -180,7 +185,7 @@ impl StepSums {
         w.varint_u64(pages.len() as u64);
         for values in pages.iter().map(|rows| rows.as_flattened()) {
             let shift =
-                values.iter().fold(0, |all, value| all | value).trailing_zeros() % u64::BITS;
+                values.iter().fold(0, |bits, value| bits | value).trailing_zeros() % u64::BITS;
             w.varint_u64(values.iter().filter(|value| **value != 0).count() as u64);
             w.u8(shift as u8);
             let mut next = 0;
@@ -191,7 +196,7 @@ impl StepSums {
         }
     }
 
-    /// Adds encoded sums of as many steps.
+    /// Decodes sums that have the same number of steps, and adds them to these.
     pub(crate) fn add_encoded(
         &mut self,
         r: &mut Reader<'_>,
@@ -242,9 +247,9 @@ mod tests {
         let mut sums = StepSums::default();
         let mut in_pages = StepSums::default();
         let histograms = |sums: &StepSums| {
-            let mut all = Vec::new();
-            sums.packed(STEPS).each_step(|buckets| all.push(buckets.to_vec()));
-            all
+            let mut steps = Vec::new();
+            sums.packed(STEPS).each_step(|buckets| steps.push(buckets.to_vec()));
+            steps
         };
         let encoded = |sums: &StepSums| {
             let mut w = Writer::new();
@@ -263,9 +268,9 @@ mod tests {
             for (bucket, units) in histograms(&sums).concat() {
                 *total.entry(bucket).or_default() += units;
             }
-            let mut of_total = Vec::new();
-            sums.packed_total(STEPS).each_step(|buckets| of_total.push(buckets.to_vec()));
-            assert_eq!((of_total.len(), of_total.concat()), (STEPS, Vec::from_iter(total)));
+            let mut packed = Vec::new();
+            sums.packed_total(STEPS).each_step(|buckets| packed.push(buckets.to_vec()));
+            assert_eq!((packed.len(), packed.concat()), (STEPS, total.into_iter().collect()));
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{Float, Metric, Seconds};
 use crate::answer::{RangeSeries, Sample, Value};
 use crate::source::TimeMs;
 
-/// The number of points in a fragment. They usually take 1 KB, and at most 11 KB.
+/// The most points in one fragment. That many usually take 1 KB, and at most 11 KB.
 const POINTS_AT_ONCE: usize = 32;
 
 /// A part of a JSON text: at most one label set, one bucket or a few points, and the punctuation before it.
@@ -38,12 +38,13 @@ enum Content {
         count: f64,
         sum: f64,
     },
-    /// Prometheus's number for the bounds that it includes, its bounds, and its count.
+    /// One bucket of a histogram, in the form of its JSON array: Prometheus's code for which bounds
+    /// are inclusive, the lower bound, the upper bound, and the count.
     Bucket((u8, Float, Float, Float)),
 }
 
-/// The members `resultType` and `result` of a response's `data`. Each series is freed once its
-/// fragments are taken.
+/// Returns the JSON of the members `resultType` and `result` of a response's `data`, as fragments.
+/// Each series is freed once its fragments are taken.
 pub fn result_fragments(value: Value) -> Box<dyn Iterator<Item = Fragment> + Send> {
     match value {
         Value::Scalar(time, value) => {
@@ -56,12 +57,18 @@ pub fn result_fragments(value: Value) -> Box<dyn Iterator<Item = Fragment> + Sen
         }
         Value::Vector(samples) => {
             let start = once(text(r#""resultType":"vector","result":["#));
-            let samples = samples.into_iter().enumerate().flat_map(sample_fragments);
+            let samples = samples
+                .into_iter()
+                .enumerate()
+                .flat_map(|(index, sample)| sample_fragments(index, sample));
             Box::new(start.chain(samples).chain([text("]")]))
         }
         Value::Matrix(series) => {
             let start = once(text(r#""resultType":"matrix","result":["#));
-            let series = series.into_iter().enumerate().flat_map(series_fragments);
+            let series = series
+                .into_iter()
+                .enumerate()
+                .flat_map(|(index, series)| series_fragments(index, series));
             Box::new(start.chain(series).chain([text("]")]))
         }
     }
@@ -74,8 +81,8 @@ impl Fragment {
             Content::Nothing => {}
             Content::Labels(labels) => write(&Metric(&labels), out),
             Content::Point(time, value) => write_point(time, value, out),
-            Content::Points(all, indexes) => {
-                for (at, (time, value)) in all[indexes].iter().enumerate() {
+            Content::Points(points, indexes) => {
+                for (at, (time, value)) in points[indexes].iter().enumerate() {
                     if at > 0 {
                         out.push(b',');
                     }
@@ -119,7 +126,7 @@ fn labels_fragment(index: usize, labels: Labels) -> Fragment {
     Fragment { prefix, content: Content::Labels(labels) }
 }
 
-fn sample_fragments((index, sample): (usize, Sample)) -> Vec<Fragment> {
+fn sample_fragments(index: usize, sample: Sample) -> Vec<Fragment> {
     let Sample { labels, time, value, histogram } = sample;
     let mut fragments = vec![labels_fragment(index, labels)];
     match histogram {
@@ -135,7 +142,7 @@ fn sample_fragments((index, sample): (usize, Sample)) -> Vec<Fragment> {
     fragments
 }
 
-fn series_fragments((index, series): (usize, RangeSeries)) -> impl Iterator<Item = Fragment> {
+fn series_fragments(index: usize, series: RangeSeries) -> impl Iterator<Item = Fragment> {
     let RangeSeries { labels, points, histograms } = series;
     let end_of_points = (!points.is_empty()).then(|| text("]"));
     let end_of_histograms = (!histograms.is_empty()).then(|| text("]"));
@@ -155,7 +162,8 @@ fn series_fragments((index, series): (usize, RangeSeries)) -> impl Iterator<Item
         .chain([text("}")])
 }
 
-/// A histogram is written as its count, its sum and a list of its buckets with their bounds.
+/// Returns the fragments of one histogram sample: its count, its sum and a list of its buckets with
+/// their bounds.
 fn histogram_fragments(
     prefix: &'static str,
     time: TimeMs,

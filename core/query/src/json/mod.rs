@@ -28,35 +28,39 @@ pub struct Metric<'a>(pub &'a Labels);
 #[derive(Clone, Copy, Debug)]
 pub struct ExemplarsOf<'a>(pub &'a SeriesExemplars);
 
-/// Milliseconds that are written as seconds. Whole seconds have no fraction.
+/// Serialises a time in milliseconds as seconds. Whole seconds have no fraction.
 #[derive(Clone, Copy, Debug)]
 pub struct Seconds(pub TimeMs);
 
 impl Serialize for ExemplarsOf<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct One {
+        struct ExemplarJson {
             labels: Labels,
             value: Float,
             timestamp: Seconds,
         }
         let SeriesExemplars { labels, exemplars, unit_ns, sample_exemplars } = self.0;
-        let of_spans = exemplars.iter().map(|Exemplar { duration_ns, end_ms, ids }| One {
-            labels: Labels::from_pairs([
-                ("span_id", hex(&ids.span)),
-                ("trace_id", hex(&ids.trace)),
-            ]),
-            value: Float(*duration_ns as f64 / *unit_ns as f64),
-            timestamp: Seconds(*end_ms),
-        });
-        let sample_exemplars = sample_exemplars.iter().map(|(time_ms, exemplar)| One {
+        let span_exemplars =
+            exemplars.iter().map(|Exemplar { duration_ns, end_ms, ids }| ExemplarJson {
+                labels: Labels::from_pairs([
+                    ("span_id", hex(&ids.span)),
+                    ("trace_id", hex(&ids.trace)),
+                ]),
+                value: Float(*duration_ns as f64 / *unit_ns as f64),
+                timestamp: Seconds(*end_ms),
+            });
+        let sample_exemplars = sample_exemplars.iter().map(|(time_ms, exemplar)| ExemplarJson {
             labels: exemplar.labels.clone(),
             value: Float(exemplar.value),
             timestamp: Seconds(*time_ms),
         });
         let mut series = serializer.serialize_struct("ExemplarsOf", 2)?;
         series.serialize_field("seriesLabels", &Metric(labels))?;
-        series.serialize_field("exemplars", &Vec::from_iter(of_spans.chain(sample_exemplars)))?;
+        series.serialize_field(
+            "exemplars",
+            &span_exemplars.chain(sample_exemplars).collect::<Vec<_>>(),
+        )?;
         series.end()
     }
 }
@@ -124,7 +128,9 @@ mod tests {
 
     fn json(value: &Value) -> String {
         let mut text = Vec::new();
-        result_fragments(value.clone()).for_each(|fragment| fragment.write(&mut text));
+        for fragment in result_fragments(value.clone()) {
+            fragment.write(&mut text);
+        }
         format!("{{{}}}", String::from_utf8(text).expect("it is JSON"))
     }
 

@@ -9,7 +9,8 @@ pub(super) enum Bias {
     /// The value is right for the series that are there, as a ratio or a quantile is.
     #[default]
     None,
-    /// The value may be too low, as a sum is. The less far back it reaches, the more it lacks.
+    /// The value may be too low, as a sum is. `reach_ms` is how far back its data reaches: the
+    /// shorter that is, the larger the share that is missing.
     Low {
         reach_ms: TimeMs,
     },
@@ -26,7 +27,7 @@ impl Bias {
         }
     }
 
-    /// The bias of a sum or a product, or of a value that is either of two.
+    /// Returns the bias of the sum or product of two values, or of a value that may be either.
     pub(super) fn with(self, other: Bias) -> Bias {
         match (self, other) {
             (Bias::None, only) | (only, Bias::None) => only,
@@ -38,7 +39,8 @@ impl Bias {
         }
     }
 
-    /// The bias of a quotient. Two sums over the same period lack the same series.
+    /// Returns the bias of a quotient. Two sums over the same period lack the same series, so their
+    /// quotient has none.
     pub(super) fn divided_by(self, other: Bias) -> Bias {
         match (self, other) {
             (Bias::Low { .. }, Bias::Low { .. }) if self == other => Bias::None,
@@ -53,7 +55,8 @@ impl Bias {
         }
     }
 
-    /// The bias of a difference. That of two sums over the same period is a sum itself.
+    /// Returns the bias of a difference. The difference of two sums over the same period is biased
+    /// as a sum is.
     pub(super) fn minus(self, other: Bias) -> Bias {
         match self {
             Bias::Low { .. } if self == other => self,
@@ -61,7 +64,7 @@ impl Bias {
         }
     }
 
-    /// The bias of a function of the value that neither only rises nor only falls with it.
+    /// Returns the bias of a non-monotonic function of the value, such as `abs`.
     pub(super) fn scrambled(self) -> Bias {
         if self == Bias::None { Bias::None } else { Bias::Any }
     }

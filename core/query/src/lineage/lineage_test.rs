@@ -82,18 +82,20 @@ fn result_names_the_series_from_which_it_is_made() {
         let describe = |source: &Source| {
             let values = source.matchers.iter().map(Matcher::value);
             let shared = source.shared_labels(&result).map(|(name, _)| name);
-            Vec::from_iter(values.chain(shared)).join(" ")
+            values.chain(shared).collect::<Vec<_>>().join(" ")
         };
-        let found = Vec::from_iter(lineage(query).sources.iter().map(describe));
+        let found: Vec<_> = lineage(query).sources.iter().map(describe).collect();
         assert_eq!(found.join(", "), expected, "{query}");
     }
 }
 
 #[test]
 fn too_many_sources_become_one_with_the_labels_that_all_share() {
-    let of = |number| lineage(&format!("sum by (service, l{number}) (m{number})"));
-    let all = (0..2 * MAX_SOURCES).map(of).fold(Lineage::default(), Lineage::union);
-    assert!(all.sources.len() <= MAX_SOURCES);
-    assert!(all.sources[0].matchers.is_empty());
-    assert_eq!(all.sources[0].shared, Grouping::By(vec!["service".into()]));
+    let mut union = Lineage::default();
+    for number in 0..2 * MAX_SOURCES {
+        union = union.union(lineage(&format!("sum by (service, l{number}) (m{number})")));
+    }
+    assert!(union.sources.len() <= MAX_SOURCES);
+    assert!(union.sources[0].matchers.is_empty());
+    assert_eq!(union.sources[0].shared, Grouping::By(vec!["service".into()]));
 }

@@ -23,7 +23,8 @@ use crate::plan::{
 use crate::source::{AggregateOp, Aggregation, Grouping};
 use crate::steps::Steps;
 
-/// More sources become one, which stands for all series of the tenant.
+/// The most sources that a lineage lists. More are replaced by one, which stands for all series of
+/// the tenant.
 const MAX_SOURCES: usize = 256;
 /// The functions whose result rises with their argument.
 const RISING: [&str; 7] = ["ceil", "floor", "exp", "sqrt", "ln", "log2", "log10"];
@@ -56,7 +57,8 @@ pub struct Source {
     shared: Grouping,
 }
 
-/// Returns the lineage of the series that a selector reads, if rules write them.
+/// A callback that returns the lineage of the series that a selector reads, if recording rules
+/// write them.
 type Recorded<'a> = &'a mut dyn FnMut(&[Matcher]) -> Option<Lineage>;
 
 /// An item on the stack of the program.
@@ -105,27 +107,27 @@ impl Source {
 
 impl Lineage {
     pub fn of(query: &str, recorded: Recorded<'_>) -> Result<Self, Error> {
-        Ok(of_plan(&compile(&parse(query)?, Steps::instant(0))?, recorded))
+        Ok(plan_lineage(&compile(&parse(query)?, Steps::instant(0))?, recorded))
     }
 
-    /// The lineage of the results after these labels were set or removed.
+    /// Returns the lineage of the same results after the given labels were set or removed.
     #[must_use]
     pub fn without_labels(self, labels: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.grouped(&Grouping::Without(labels.into_iter().map(Into::into).collect()))
     }
 
-    /// The lineage of those results that a selector matches.
+    /// Returns the lineage of only those results that a selector matches.
     #[must_use]
     pub fn selected_by(mut self, matchers: &[Matcher]) -> Self {
         for source in &mut self.sources {
             let shared = matchers.iter().filter(|matcher| source.shares(matcher.name()));
-            let shared = Vec::from_iter(shared.cloned());
+            let shared: Vec<_> = shared.cloned().collect();
             source.matchers.extend(shared);
         }
         self
     }
 
-    /// The lineage of the results of both.
+    /// Returns the lineage of the results of two queries together.
     #[must_use]
     pub fn union(self, other: Lineage) -> Self {
         let bias = self.bias.with(other.bias);
@@ -134,26 +136,30 @@ impl Lineage {
 
     fn joined(mut self, other: Lineage, bias: Bias) -> Self {
         let key = |source: &Source| {
-            let matchers = Vec::from_iter(source.matchers.iter().map(Matcher::to_string));
+            let matchers: Vec<_> = source.matchers.iter().map(Matcher::to_string).collect();
             format!("{matchers:?} {:?} {}", source.shared, source.can_mislead)
         };
         if !self.sources.is_empty() && !other.sources.is_empty() {
-            let known = BTreeSet::from_iter(self.sources.iter().map(key));
+            let known: BTreeSet<_> = self.sources.iter().map(key).collect();
             self.sources.extend(other.sources.into_iter().filter(|new| !known.contains(&key(new))));
         } else {
             self.sources.extend(other.sources);
         }
         if self.sources.len() > MAX_SOURCES {
             let can_mislead = self.sources.iter().any(|source| source.can_mislead);
-            let mut all = Source { can_mislead, ..every_series(Vec::new()) };
-            self.sources.iter().for_each(|source| all.group(&source.shared));
-            self.sources = vec![all];
+            let mut merged = Source { can_mislead, ..every_series(Vec::new()) };
+            for source in &self.sources {
+                merged.group(&source.shared);
+            }
+            self.sources = vec![merged];
         }
         Lineage { sources: self.sources, bias }
     }
 
     fn grouped(mut self, grouping: &Grouping) -> Self {
-        self.sources.iter_mut().for_each(|source| source.group(grouping));
+        for source in &mut self.sources {
+            source.group(grouping);
+        }
         self
     }
 
@@ -162,7 +168,9 @@ impl Lineage {
     }
 
     fn misleading(mut self) -> Self {
-        self.sources.iter_mut().for_each(|source| source.can_mislead = true);
+        for source in &mut self.sources {
+            source.can_mislead = true;
+        }
         self
     }
 
@@ -181,7 +189,7 @@ fn every_series(matchers: Vec<Matcher>) -> Source {
     Source { matchers, can_mislead: false, shared: Grouping::Without(Vec::new()) }
 }
 
-fn of_plan(plan: &Plan, recorded: Recorded<'_>) -> Lineage {
+fn plan_lineage(plan: &Plan, recorded: Recorded<'_>) -> Lineage {
     let mut stack = Vec::new();
     for op in &plan.program {
         let result = apply(op, plan, &mut stack, recorded);
@@ -196,7 +204,7 @@ fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>)
     let scalar = |lineage, constant| Operand { lineage, is_scalar: true, constant };
     let lineage = match op {
         Op::Number(value) => return scalar(Lineage::default(), Some(*value)),
-        // Compared with the time in a sample that is not renewed, the clock is too far on.
+        // If a timestamp sample is not renewed, the clock seems too high in comparison.
         Op::Time => return scalar(Lineage::default().biased(Bias::High), None),
         Op::ScalarOf => return scalar(pop().lineage.grouped(&no_labels), None),
         Op::Negate => {
@@ -215,7 +223,7 @@ fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>)
         }
         Op::Scan(id) => {
             let scan = &plan.scans[id.0];
-            let lineage = of_scan(scan, recorded);
+            let lineage = scan_lineage(scan, recorded);
             let parameters = scan.function.is_some_and(RangeFunction::takes_scalar).into();
             with_parameters(lineage, parameters, &mut pop)
         }
@@ -259,16 +267,23 @@ fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>)
     Operand { lineage, ..Operand::default() }
 }
 
-/// Adds the sources of some scalars on the stack.
-fn with_parameters(lineage: Lineage, count: usize, pop: &mut impl FnMut() -> Operand) -> Lineage {
-    (0..count).fold(lineage, |lineage, _| lineage.union(pop().lineage.biased(Bias::None)))
+/// Pops `count` scalar parameters from the stack, and adds their sources to a lineage.
+fn with_parameters(
+    mut lineage: Lineage,
+    count: usize,
+    pop: &mut impl FnMut() -> Operand,
+) -> Lineage {
+    for _ in 0..count {
+        lineage = lineage.union(pop().lineage.biased(Bias::None));
+    }
+    lineage
 }
 
-fn of_scan(scan: &Scan, recorded: Recorded<'_>) -> Lineage {
+fn scan_lineage(scan: &Scan, recorded: Recorded<'_>) -> Lineage {
     use RangeFunction::*;
 
     let read = match &scan.subquery {
-        Some(subquery) => of_plan(&subquery.plan, recorded),
+        Some(subquery) => plan_lineage(&subquery.plan, recorded),
         None => recorded(&scan.matchers).unwrap_or_else(|| Lineage {
             sources: vec![every_series(scan.matchers.clone())],
             bias: Bias::None,
@@ -308,12 +323,12 @@ fn binary(
     let is_scalar = left.is_scalar && right.is_scalar;
     let matched = by_matching(matching);
     let (left, right) = match (left.lineage, right.lineage, group) {
-        (one, other, _) if left.is_scalar || right.is_scalar => (one, other),
+        (first, second, _) if left.is_scalar || right.is_scalar => (first, second),
         (many, one, Some(GroupSide::Left(copied)))
         | (one, many, Some(GroupSide::Right(copied))) => {
             (many.without_labels(copied), one.grouped(&matched))
         }
-        (one, other, None) => (one.grouped(&matched), other.grouped(&matched)),
+        (first, second, None) => (first.grouped(&matched), second.grouped(&matched)),
     };
     let lineage = left.joined(right, bias);
     let lineage = if can_mislead { lineage.misleading() } else { lineage };
@@ -323,15 +338,15 @@ fn binary(
 fn bias_of_arithmetic(op: Arithmetic, left: &Operand, right: &Operand) -> Bias {
     // Consumers and producers have different metrics, and may be at different sites.
     let tells_apart = |label: &str| label == METRIC_NAME && op == Arithmetic::Sub;
-    let [one, other] = biases(&left.lineage, &right.lineage, tells_apart);
+    let [left_bias, right_bias] = biases(&left.lineage, &right.lineage, tells_apart);
     let bias = match op {
-        Arithmetic::Add => return one.with(other),
-        Arithmetic::Sub => return one.minus(other),
+        Arithmetic::Add => return left_bias.with(right_bias),
+        Arithmetic::Sub => return left_bias.minus(right_bias),
         Arithmetic::Mod | Arithmetic::Pow | Arithmetic::Atan2 => {
-            return one.with(other).scrambled();
+            return left_bias.with(right_bias).scrambled();
         }
-        Arithmetic::Mul => one.with(other),
-        Arithmetic::Div => one.divided_by(other),
+        Arithmetic::Mul => left_bias.with(right_bias),
+        Arithmetic::Div => left_bias.divided_by(right_bias),
     };
     match left.constant.or(right.constant) {
         Some(0.0) => Bias::None,
@@ -340,10 +355,10 @@ fn bias_of_arithmetic(op: Arithmetic, left: &Operand, right: &Operand) -> Bias {
     }
 }
 
-/// The bias of the comparison's truth, as 0 or 1.
+/// Returns the bias of a comparison's result, taken as 0 for false and 1 for true.
 fn bias_of_comparison(op: Comparison, left: &Operand, right: &Operand) -> Bias {
-    let [one, other] = biases(&left.lineage, &right.lineage, |_| false);
-    let bias = one.divided_by(other);
+    let [left_bias, right_bias] = biases(&left.lineage, &right.lineage, |_| false);
+    let bias = left_bias.divided_by(right_bias);
     match op {
         Comparison::Greater | Comparison::GreaterOrEqual => bias,
         Comparison::NotEqual if right.constant == Some(0.0) => bias,
@@ -356,10 +371,13 @@ fn bias_of_comparison(op: Comparison, left: &Operand, right: &Operand) -> Bias {
 /// and the same values of the labels that `tells_apart` adds.
 fn biases(left: &Lineage, right: &Lineage, tells_apart: impl Fn(&str) -> bool) -> [Bias; 2] {
     let origins = |lineage: &Lineage| {
-        let matchers = lineage.sources.iter().flat_map(|source| &source.matchers);
-        let of_origins = matchers
-            .filter(|matcher| ORIGINS.contains(&matcher.name()) || tells_apart(matcher.name()));
-        BTreeSet::from_iter(of_origins.map(Matcher::to_string))
+        lineage
+            .sources
+            .iter()
+            .flat_map(|source| &source.matchers)
+            .filter(|matcher| ORIGINS.contains(&matcher.name()) || tells_apart(matcher.name()))
+            .map(Matcher::to_string)
+            .collect::<BTreeSet<_>>()
     };
     match [left.bias, right.bias] {
         [Bias::Low { .. }, Bias::Low { .. }] if origins(left) != origins(right) => [Bias::Any; 2],

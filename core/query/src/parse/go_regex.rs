@@ -11,14 +11,14 @@
 
 use regex_syntax::is_meta_character;
 
-/// Returns a pattern with the same meaning. One that only Rust accepts stays as it is, so that rules
-/// which release 0.1.0 has stored keep working.
+/// Translates a pattern from Go's dialect into a Rust pattern with the same meaning. A pattern that
+/// only Rust accepts stays as it is, so that rules which release 0.1.0 has stored keep working.
 pub(crate) fn from_go(pattern: &str) -> String {
     let translation = Translation { rest: pattern, out: String::with_capacity(pattern.len()) };
     translation.pattern().unwrap_or_else(|| pattern.to_owned())
 }
 
-/// Its methods return `None` for what is an error in Go.
+/// The state of translating one pattern. Its methods return `None` for what is an error in Go.
 struct Translation<'a> {
     rest: &'a str,
     out: String,
@@ -29,10 +29,15 @@ impl<'a> Translation<'a> {
         while !self.rest.is_empty() {
             if self.skip(r"\Q") {
                 let text = self.until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.rest));
-                text.chars().for_each(|c| self.literal(c));
-            } else if let Some(boundary) = [r"\b", r"\B"].into_iter().find(|of| self.skip(of)) {
+                for c in text.chars() {
+                    self.literal(c);
+                }
+            } else if let Some(boundary) =
+                [r"\b", r"\B"].into_iter().find(|escape| self.skip(escape))
+            {
                 self.out.extend(["(?-u:", boundary, ")"]);
-            } else if let Some(anchor) = [r"\A", r"\z"].into_iter().find(|of| self.skip(of)) {
+            } else if let Some(anchor) = [r"\A", r"\z"].into_iter().find(|escape| self.skip(escape))
+            {
                 self.out.push_str(anchor);
             } else if self.skip("[") {
                 self.class()?;
@@ -123,7 +128,8 @@ impl<'a> Translation<'a> {
                 'r' => Some('\r'),
                 't' => Some('\t'),
                 'v' => Some('\x0b'),
-                other => Some(other).filter(|c| c.is_ascii() && !c.is_ascii_alphanumeric()),
+                other if other.is_ascii() && !other.is_ascii_alphanumeric() => Some(other),
+                _ => None,
             };
         };
         char::from_u32(u32::from_str_radix(digits, radix).ok()?)
@@ -143,19 +149,20 @@ impl<'a> Translation<'a> {
 
     fn next(&mut self) -> Option<char> {
         let c = self.rest.chars().next()?;
-        self.take(c.len_utf8()).map(|_| c)
+        self.take(c.len_utf8())?;
+        Some(c)
     }
 
     fn take(&mut self, bytes: usize) -> Option<&'a str> {
-        let taken;
-        (taken, self.rest) = self.rest.split_at_checked(bytes)?;
+        let (taken, rest) = self.rest.split_at_checked(bytes)?;
+        self.rest = rest;
         Some(taken)
     }
 
-    /// Reads the text in front of `end`, and skips that.
+    /// Consumes the text up to and including `end`, and returns the part in front of `end`.
     fn until(&mut self, end: &str) -> Option<&'a str> {
-        let taken;
-        (taken, self.rest) = self.rest.split_once(end)?;
+        let (taken, rest) = self.rest.split_once(end)?;
+        self.rest = rest;
         Some(taken)
     }
 
@@ -169,7 +176,7 @@ fn repetition_length(text: &str) -> Option<usize> {
     let inner = text.strip_prefix('{')?;
     let (counts, rest) = inner.split_at(inner.find(|c: char| !c.is_ascii_digit() && c != ',')?);
     let (least, most) = counts.split_once(',').unwrap_or((counts, ""));
-    let is_number = |of: &str| of == "0" || !(of.starts_with('0') || of.contains(','));
+    let is_number = |count: &str| count == "0" || !(count.starts_with('0') || count.contains(','));
     let is_repetition = !least.is_empty() && is_number(least) && is_number(most);
     (is_repetition && rest.starts_with('}')).then_some(counts.len() + 2)
 }

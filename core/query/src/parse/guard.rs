@@ -33,13 +33,13 @@ const MAX_DURATION_SECONDS: f64 = 1e10;
 /// The number of arguments of `label_replace` in front of its regular expression.
 const BEFORE_PATTERN: usize = 4;
 
-/// A query as the parser gets it.
+/// A query that is within the limits, and was rewritten into the text that the parser gets.
 #[derive(Debug)]
 pub(super) struct CheckedQuery {
     pub(super) text: String,
-    /// The operators that the parser lacks.
+    /// The positions of the operators `</` and `>/`, which the parser lacks.
     pub(super) trims: TrimOperators,
-    /// For each translated pattern, the one in the query.
+    /// Maps each regular expression that was translated to its original text in the query.
     pub(super) written_patterns: HashMap<String, String>,
 }
 
@@ -64,11 +64,11 @@ struct Guard<'a> {
     /// The brackets that are open at the current token.
     open: Vec<Bracket>,
     operators: usize,
-    /// Whether a number is a duration here.
+    /// True if a number at the current token is a duration, as after `[` or `offset`.
     in_duration: bool,
     /// Whether the last token can end an operand. Otherwise, `offset` is the name of a metric.
     is_after_operand: bool,
-    /// Where the `offset` modifier begins whose duration comes next.
+    /// The byte position of the `offset` keyword, while the duration of that modifier comes next.
     offset_start: Option<usize>,
     /// The texts of the two tokens before the current one, the nearer one last.
     before: [&'a str; 2],
@@ -124,7 +124,9 @@ impl<'a> Guard<'a> {
             }
             token::T_DURATION | token::T_NUMBER if id == token::T_DURATION || self.in_duration => {
                 check_duration(text)?;
-                if let Some(start) = self.offset_start.filter(|_| is_zero(text)) {
+                if let Some(start) = self.offset_start
+                    && is_zero(text)
+                {
                     self.replacements.push((start..span.end, String::new()));
                 }
             }
@@ -159,8 +161,8 @@ fn normalize(mut rest: &str, trims: &mut TrimOperators) -> Result<String, Error>
             rest = &rest[rest.find(['\r', '\n']).unwrap_or(rest.len())..];
             continue;
         }
-        let string;
-        (string, rest) = rest.split_at(string_length(rest)?);
+        let (string, after) = rest.split_at(string_length(rest)?);
+        rest = after;
         match string.strip_prefix('`') {
             Some(raw) => text.push_str(&double_quoted(&raw[..raw.len() - 1])),
             None => text.push_str(string),

@@ -14,11 +14,11 @@ use tributary_store::{MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 use super::go_regex::from_go;
 use crate::error::Error;
 
-/// A class of many code points counts as this many if case is ignored.
+/// The number of classes that one class of many code points counts as if case is ignored.
 const CASE_FOLDING_FACTOR: usize = 32;
-/// A range of at most this many code points, such as `a-z`, costs no more than its text.
+/// The most code points in a range, such as `a-z`, that is too cheap to count as a class.
 const NARROW_RANGE: u32 = 256;
-/// The size of the two states that a capture group adds.
+/// The size in bytes of the two automaton states that a capture group adds.
 const GROUP_BYTES: usize = 64;
 
 /// The budget that the regular expressions of one request have used so far.
@@ -52,17 +52,18 @@ impl RegexBudget {
         Ok(pattern)
     }
 
-    /// Returns the number of capture groups. A pattern with a syntax error has no classes, and its
-    /// compilation fails at once.
+    /// Counts a pattern and its character classes against the limits, and returns the number of its
+    /// capture groups. A pattern with a syntax error has no classes, and its compilation fails at
+    /// once.
     fn add_classes(&mut self, pattern: &str) -> Result<usize, Error> {
         self.regexes += 1;
         Limit::REGEXES.check(self.regexes)?;
         // As it is compiled: a pattern such as `a)(b` is valid only within the parentheses.
         let Ok(ast) = Parser::new().parse(&format!("(?:{pattern})")) else { return Ok(0) };
-        let Ok((classes, groups)) = visit(&ast, ClassCounter::default());
-        self.classes += classes;
+        let Ok(counter) = visit(&ast, ClassCounter::default());
+        self.classes += counter.weighted_classes();
         Limit::REGEX_CLASSES.check(self.classes)?;
-        Ok(groups)
+        Ok(counter.groups)
     }
 }
 
@@ -77,6 +78,12 @@ struct ClassCounter {
 }
 
 impl ClassCounter {
+    /// The number of classes, in which those that need case folding count several times.
+    fn weighted_classes(&self) -> usize {
+        let folded = if self.ignores_case { self.foldable } else { 0 };
+        self.classes + folded * (CASE_FOLDING_FACTOR - 1)
+    }
+
     fn add_foldable(&mut self) {
         self.classes += 1;
         self.foldable += 1;
@@ -88,19 +95,22 @@ impl ClassCounter {
 }
 
 impl Visitor for ClassCounter {
-    type Output = (usize, usize);
+    type Output = Self;
     type Err = Infallible;
 
-    fn finish(self) -> Result<(usize, usize), Infallible> {
-        let folded = if self.ignores_case { self.foldable } else { 0 };
-        Ok((self.classes + folded * (CASE_FOLDING_FACTOR - 1), self.groups))
+    fn finish(self) -> Result<Self, Infallible> {
+        Ok(self)
     }
 
     fn visit_pre(&mut self, ast: &Ast) -> Result<(), Infallible> {
         match ast {
             Ast::Flags(set) => self.note(&set.flags),
             Ast::Group(group) if group.is_capturing() => self.groups += 1,
-            Ast::Group(group) => group.flags().into_iter().for_each(|flags| self.note(flags)),
+            Ast::Group(group) => {
+                if let Some(flags) = group.flags() {
+                    self.note(flags);
+                }
+            }
             Ast::ClassUnicode(_) => self.add_foldable(),
             Ast::ClassPerl(_) => self.classes += 1,
             _ => {}

@@ -15,14 +15,18 @@ pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, Error> {
     plain_matchers(parse(text)?)
 }
 
-/// The name, the operator and the value of each matcher of a selector, for a server that reads
-/// PromQL. So regular expressions are not translated.
+/// Parses a selector into the name, the operator and the value of each matcher. Regular expressions
+/// stay as they were written, in Go's dialect, so that they can be passed on to another PromQL
+/// server.
 pub fn written_matchers(text: &str) -> Result<Vec<(String, MatchOp, String)>, Error> {
     let written = guard::check(text, &mut RegexBudget::default())?.written_patterns;
     let parts = |matcher: Matcher| {
         let is_pattern = matches!(matcher.op(), MatchOp::Regex | MatchOp::NotRegex);
-        let value = written.get(matcher.value()).filter(|_| is_pattern);
-        (matcher.name().into(), matcher.op(), value.map_or(matcher.value(), |of| of).into())
+        let value = match written.get(matcher.value()) {
+            Some(pattern) if is_pattern => pattern,
+            _ => matcher.value(),
+        };
+        (matcher.name().into(), matcher.op(), value.into())
     };
     Ok(parse_selector(text)?.into_iter().map(parts).collect())
 }
@@ -41,7 +45,8 @@ pub fn parse_selectors(texts: &[&str]) -> Result<Vec<Vec<Matcher>>, Error> {
     texts.iter().map(parse).collect()
 }
 
-/// Most selectors of listings are such names, and need no parser. No keyword has two underscores.
+/// True if a selector is certainly just a metric name, as most selectors of listings are, and needs
+/// no parser. It must have two underscores, because no keyword has that many.
 fn is_only_a_metric_name(text: &str) -> bool {
     Limit::QUERY_BYTES.check(text.len()).is_ok()
         && text.starts_with(|first: char| first.is_ascii_alphabetic())
@@ -108,11 +113,11 @@ mod tests {
     #[test]
     fn names_without_the_parser_are_read_as_with_it() {
         let texts =
-            |matchers: Vec<Matcher>| Vec::from_iter(matchers.iter().map(Matcher::to_string));
+            |matchers: Vec<Matcher>| matchers.iter().map(Matcher::to_string).collect::<Vec<_>>();
         for text in
             ["http_requests_total", "sum_over_time", "group_left", "inf", "1_0_0", "a_b_c d"]
         {
-            let listed = parse_selectors(&[text]).ok().map(|all| texts(all.concat()));
+            let listed = parse_selectors(&[text]).ok().map(|selectors| texts(selectors.concat()));
             assert_eq!(listed, parse_selector(text).ok().map(texts), "{text}");
         }
     }

@@ -16,7 +16,8 @@ pub(crate) fn parse(query: &str) -> Result<Expr, Error> {
     parse_within(query, &mut RegexBudget::default())
 }
 
-/// Parses a query whose tree the parser is going to write. It has the patterns as they are written.
+/// Parses a query in order to format it or show its syntax tree. The tree has the regular
+/// expressions as they were written, without translation.
 pub(crate) fn parse_for_display(query: &str) -> Result<Expr, Error> {
     let mut tree = parse(query)?;
     let CheckedQuery { trims, written_patterns, .. } =
@@ -33,7 +34,8 @@ pub(super) fn parse_within(query: &str, regexes: &mut RegexBudget) -> Result<Exp
     let parse = || {
         let CheckedQuery { text, trims, .. } = guard::check(query, regexes)?;
         let mut tree = promql_parser::parser::parse(&text).map_err(Error::Parse)?;
-        trims.restore(&mut tree).map(|()| tree)
+        trims.restore(&mut tree)?;
+        Ok(tree)
     };
     // The guard rejects text that is known to make the parser panic. Any other panic fails only
     // this query. The parser has no state that a panic could corrupt.
@@ -41,7 +43,8 @@ pub(super) fn parse_within(query: &str, regexes: &mut RegexBudget) -> Result<Exp
         .map_err(|_| Error::Parse("the parser failed on this query".into()))?
 }
 
-/// Replaces the translated patterns in a tree.
+/// A visitor that replaces the translated regular expressions in a syntax tree by the original
+/// ones.
 struct WrittenPatterns(HashMap<String, String>);
 
 impl ExprVisitorMut for WrittenPatterns {

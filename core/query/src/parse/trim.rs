@@ -8,8 +8,9 @@ use promql_parser::parser::token::{self, TokenId, TokenType};
 
 use crate::error::Error;
 
-/// The operators in a syntax tree.
+/// The token id that stands for `</` in a syntax tree.
 pub(crate) const TRIM_UPPER: TokenId = TokenId::MAX;
+/// The token id that stands for `>/` in a syntax tree.
 pub(crate) const TRIM_LOWER: TokenId = TokenId::MAX - 1;
 
 /// For each `<` and `>` that the parser gets, whether a slash followed it.
@@ -17,8 +18,8 @@ pub(crate) const TRIM_LOWER: TokenId = TokenId::MAX - 1;
 pub(super) struct TrimOperators(Vec<bool>);
 
 impl TrimOperators {
-    /// Notes the operators in the next part of a query, which has no strings or comments. Returns
-    /// it for the parser.
+    /// Records the comparisons in the next part of a query, which has no strings or comments.
+    /// Returns the part with `</` and `>/` replaced by `<` and `>`, which the parser knows.
     pub(super) fn replace(&mut self, part: &str) -> String {
         let following =
             part.match_indices(['<', '>']).map(|(at, _)| part.as_bytes().get(at + 1).copied());
@@ -35,7 +36,8 @@ impl TrimOperators {
     }
 }
 
-/// This function recurses as deeply as the parser did.
+/// Turns those `<` and `>` of a tree back into `</` and `>/` for which `is_trim` yields true, in
+/// the order of the text. This function recurses as deeply as the parser did.
 fn restore(tree: &mut Expr, is_trim: &mut impl Iterator<Item = bool>) -> Result<(), Error> {
     match tree {
         Expr::Binary(binary) => {
@@ -55,13 +57,17 @@ fn restore(tree: &mut Expr, is_trim: &mut impl Iterator<Item = bool>) -> Result<
             }
             restore(&mut binary.rhs, is_trim)
         }
-        Expr::Aggregate(aggregate) => aggregate
-            .param
-            .iter_mut()
-            .chain([&mut aggregate.expr])
-            .try_for_each(|part| restore(part, is_trim)),
+        Expr::Aggregate(aggregate) => {
+            if let Some(parameter) = &mut aggregate.param {
+                restore(parameter, is_trim)?;
+            }
+            restore(&mut aggregate.expr, is_trim)
+        }
         Expr::Call(call) => {
-            call.args.args.iter_mut().try_for_each(|argument| restore(argument, is_trim))
+            for argument in &mut call.args.args {
+                restore(argument, is_trim)?;
+            }
+            Ok(())
         }
         Expr::Unary(unary) => restore(&mut unary.expr, is_trim),
         Expr::Paren(paren) => restore(&mut paren.expr, is_trim),

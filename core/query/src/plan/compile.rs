@@ -24,7 +24,8 @@ use crate::steps::Steps;
 /// evaluation time cannot overflow.
 const MAX_DURATION_MS: u128 = 100_000_000_000_000;
 
-/// `steps`: the evaluation times of the whole query, to which `@ start()` and `@ end()` refer.
+/// Compiles a syntax tree into its logical plan. `steps` are the evaluation times of the whole
+/// query, to which `@ start()` and `@ end()` refer.
 pub(crate) fn compile(expr: &Expr, steps: Steps) -> Result<Plan, Error> {
     let mut compiler = Compiler { steps, scans: Vec::new(), sorts: false };
     let (root, program) = match without_parens(expr) {
@@ -84,7 +85,7 @@ impl Compiler {
                 let op = aggregate.op.id();
                 let operand = without_parens(&aggregate.expr);
                 let parameter = aggregate.param.as_deref().map(without_parens);
-                let own = match (op, parameter) {
+                let special_op = match (op, parameter) {
                     (token::T_TOPK | token::T_BOTTOMK, Some(_)) => {
                         let kept_first = top(aggregate.op).expect("it is one of them");
                         Some(Op::Top { kept_first, grouping })
@@ -105,12 +106,14 @@ impl Compiler {
                     }
                     _ => None,
                 };
-                if let Some(op) = own {
+                if let Some(op) = special_op {
                     tasks.extend([Task::Emit(op), Task::Visit(operand)]);
                     tasks.extend(parameter.map(Task::Visit));
                     return Ok(());
                 }
-                tasks.extend((op == token::T_GROUP).then_some(Task::Emit(Op::Ones)));
+                if op == token::T_GROUP {
+                    tasks.push(Task::Emit(Op::Ones));
+                }
                 tasks.push(Task::Emit(Op::Aggregate(aggregation(aggregate)?)));
                 tasks.push(Task::Visit(operand));
             }
@@ -218,7 +221,7 @@ impl Compiler {
                 return Ok(());
             }
             ("label_replace", [vector, ..]) => {
-                let relabel = Relabel::replace([text(1)?, text(2)?, text(3)?, text(4)?])?;
+                let relabel = Relabel::replace(text(1)?, text(2)?, text(3)?, &text(4)?)?;
                 tasks.extend([Task::Emit(Op::Relabel(relabel)), Task::Visit(vector)]);
                 return Ok(());
             }
@@ -255,7 +258,8 @@ fn offset(parsed: Option<&Offset>) -> Result<TimeMs, Error> {
     })
 }
 
-/// The labels that a selector requires of all its series. Other expressions have none.
+/// Returns the labels that `absent` gives its result: those that a selector requires of all its
+/// series. Other expressions have none.
 fn labels_of_absent(expr: &Expr) -> Result<Labels, Error> {
     let selector = match expr {
         Expr::VectorSelector(selector) => selector,

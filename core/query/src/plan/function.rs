@@ -13,7 +13,7 @@ pub(crate) enum RangeFunction {
     Changes,
     Resets,
     Derivative,
-    /// Takes a number of seconds.
+    /// `predict_linear`, which also takes the number of seconds to predict ahead.
     PredictLinear,
     Average,
     Sum,
@@ -25,7 +25,7 @@ pub(crate) enum RangeFunction {
     Present,
     StandardDeviation,
     Variance,
-    /// Takes the quantile.
+    /// `quantile_over_time`, which also takes the quantile as a scalar.
     Quantile,
     /// The time of the latest sample, in an instant selector.
     Timestamp,
@@ -120,12 +120,12 @@ impl NativeFunction {
     }
 }
 
-/// A function of one value.
+/// A function that maps each float to another, such as `abs`, identified by its PromQL name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValueFunction(pub(crate) &'static str);
 
 impl ValueFunction {
-    /// The function with this name, and what computes it.
+    /// Looks up a function by its PromQL name, and returns it with its implementation.
     pub(crate) fn named(name: &str) -> Option<(Self, Compute)> {
         FUNCTIONS.iter().find(|(known, _)| *known == name).map(|(known, f)| (Self(known), *f))
     }
@@ -189,7 +189,7 @@ fn clock_field(seconds: f64, unit: i64, units: i64) -> f64 {
     (seconds as i64).div_euclid(unit).rem_euclid(units) as f64
 }
 
-/// The calendar repeats every 400 years, with its weekdays.
+/// The length in seconds of the 400 years after which the calendar repeats, with its weekdays.
 const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
 /// The date in UTC, moved by whole cycles into the 400 years from 1970 on: a sample can have any
@@ -199,16 +199,16 @@ fn date(seconds: f64) -> Date {
     (OffsetDateTime::UNIX_EPOCH + in_cycle).date()
 }
 
-/// The functions and aggregations that the compiler knows by their names.
+/// The names of the functions and aggregations that are in none of the tables, because the compiler
+/// handles each itself. They are separated by spaces.
 const OTHERS: &str = "time pi vector scalar histogram_quantile histogram_fraction sort sort_desc timestamp round clamp_min clamp_max clamp \
     absent label_replace label_join sum avg min max count group topk bottomk quantile stddev stdvar count_values";
 
 /// The names of all functions and aggregations that the engine has, in alphabetical order.
 pub fn function_names() -> Vec<&'static str> {
-    let of_values = FUNCTIONS.iter().map(|(name, _)| *name);
-    let mut names = Vec::from_iter(
-        of_values.chain(RANGE_FUNCTIONS.map(|(name, _)| name)).chain(OTHERS.split(' ')),
-    );
+    let value_names = FUNCTIONS.iter().map(|(name, _)| *name);
+    let mut names: Vec<_> =
+        value_names.chain(RANGE_FUNCTIONS.map(|(name, _)| name)).chain(OTHERS.split(' ')).collect();
     names.extend(NATIVE_FUNCTIONS.map(|(name, _)| name));
     names.sort_unstable();
     names
@@ -220,17 +220,21 @@ mod tests {
 
     #[test]
     fn dates_are_those_of_the_calendar() {
-        let of = |name: &str, seconds: f64| ValueFunction::named(name).expect("known").1(seconds);
+        let compute =
+            |name: &str, seconds: f64| ValueFunction::named(name).expect("known").1(seconds);
         // 2024-02-29 23:59:59
         let leap_day = 1_709_251_199.0;
         let parts = ["year", "month", "day_of_month", "hour", "minute", "day_of_week"];
-        assert_eq!(parts.map(|part| of(part, leap_day)), [2024.0, 2.0, 29.0, 23.0, 59.0, 4.0]);
-        assert_eq!((of("days_in_month", leap_day), of("day_of_year", leap_day)), (29.0, 60.0));
-        assert_eq!((of("year", -1.0), of("day_of_year", -1.0)), (1969.0, 365.0));
-        let all = |seconds| parts.map(|part| of(part, seconds));
-        assert_eq!(all(f64::NAN), [1_970.0, 1.0, 1.0, 0.0, 0.0, 4.0]);
-        assert_eq!(all(1e15), [31_690_708.0, 7.0, 5.0, 1.0, 46.0, 0.0]);
-        assert_eq!(all(f64::INFINITY), [292_277_026_596.0, 12.0, 4.0, 15.0, 30.0, 0.0]);
-        assert_eq!(all(f64::MIN), [-292_277_022_657.0, 1.0, 27.0, 8.0, 29.0, 0.0]);
+        assert_eq!(parts.map(|part| compute(part, leap_day)), [2024.0, 2.0, 29.0, 23.0, 59.0, 4.0]);
+        assert_eq!(
+            (compute("days_in_month", leap_day), compute("day_of_year", leap_day)),
+            (29.0, 60.0)
+        );
+        assert_eq!((compute("year", -1.0), compute("day_of_year", -1.0)), (1969.0, 365.0));
+        let all_parts = |seconds| parts.map(|part| compute(part, seconds));
+        assert_eq!(all_parts(f64::NAN), [1_970.0, 1.0, 1.0, 0.0, 0.0, 4.0]);
+        assert_eq!(all_parts(1e15), [31_690_708.0, 7.0, 5.0, 1.0, 46.0, 0.0]);
+        assert_eq!(all_parts(f64::INFINITY), [292_277_026_596.0, 12.0, 4.0, 15.0, 30.0, 0.0]);
+        assert_eq!(all_parts(f64::MIN), [-292_277_022_657.0, 1.0, 27.0, 8.0, 29.0, 0.0]);
     }
 }

@@ -44,7 +44,8 @@ pub(crate) struct Plan {
     pub(crate) root: Root,
     pub(crate) program: Vec<Op>,
     pub(crate) scans: Vec<Scan>,
-    /// The order of an instant query's result: by group, and in each by value. `None`: by labels.
+    /// The sort order of an instant query's result: by group, and within each group by value.
+    /// `None` sorts by labels.
     pub(crate) sorted_by: Option<(KeptFirst, Grouping)>,
     /// Whether the query sorts anything.
     pub(crate) sorts: bool,
@@ -62,14 +63,16 @@ pub(crate) enum Root {
 }
 
 impl Plan {
-    /// All scans in their order, in batches that are read at the same time. A subquery is alone,
-    /// since it has scans of its own.
+    /// Divides the scans, in their order, into batches of at most `most` that are read
+    /// concurrently. A subquery is alone in its batch, since it has scans of its own.
     pub(crate) fn batches(&self, most: usize) -> Vec<&[Scan]> {
-        let alike = self.scans.chunk_by(|a, b| a.subquery.is_none() && b.subquery.is_none());
-        alike.flat_map(|scans| scans.chunks(most)).collect()
+        self.scans
+            .chunk_by(|a, b| a.subquery.is_none() && b.subquery.is_none())
+            .flat_map(|scans| scans.chunks(most))
+            .collect()
     }
 
-    /// The scans of selectors, with those in subqueries.
+    /// Returns all scans that read a selector, including those inside subqueries.
     pub(crate) fn leaves(&self) -> Vec<&Scan> {
         let mut leaves = Vec::new();
         for scan in &self.scans {
@@ -84,12 +87,12 @@ impl Plan {
     /// For each operation, the positions of those that compute its operands, from left to right.
     fn operands(&self) -> Vec<Vec<usize>> {
         let mut stack = Vec::new();
-        let take_operands = |(position, op): (usize, &Op)| {
-            let operands = stack.split_off(stack.len() - op.arity(&self.scans));
+        let mut operands = Vec::with_capacity(self.program.len());
+        for (position, op) in self.program.iter().enumerate() {
+            operands.push(stack.split_off(stack.len() - op.arity(&self.scans)));
             stack.push(position);
-            operands
-        };
-        self.program.iter().enumerate().map(take_operands).collect()
+        }
+        operands
     }
 }
 

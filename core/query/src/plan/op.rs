@@ -21,10 +21,11 @@ pub(crate) enum Op {
     VectorOf,
     Binary {
         op: BinaryOp,
-        /// For comparisons: return 0 or 1 instead of filtering.
+        /// True for a comparison with the `bool` modifier, which returns 0 or 1 instead of
+        /// filtering.
         to_bool: bool,
         matching: Matching,
-        /// `None` for one-to-one matching.
+        /// The `group_left` or `group_right` modifier, or `None` for one-to-one matching.
         group: Option<GroupSide>,
     },
     Set {
@@ -45,7 +46,7 @@ pub(crate) enum Op {
         label: String,
         grouping: Grouping,
     },
-    /// The variance of each group, or its root.
+    /// Computes the variance of each group (`stdvar`), or its square root if `is_root` (`stddev`).
     Deviation {
         is_root: bool,
         grouping: Grouping,
@@ -56,7 +57,8 @@ pub(crate) enum Op {
     Map(ValueFunction),
     /// Pops a scalar and a vector, and applies a function to each of its values and the scalar.
     MapWith(ScalarFunction),
-    /// Pops the greatest and the least value, and a vector.
+    /// Pops the greatest value, the least value and a vector, and limits the vector's values to
+    /// that range.
     Clamp,
     /// Replaces each value by the evaluation time, in seconds.
     EvaluationTime,
@@ -77,7 +79,7 @@ pub(crate) enum Op {
 }
 
 impl Op {
-    /// The number of operands that it pops.
+    /// The number of operands that the operation pops from the stack.
     pub(super) fn arity(&self, scans: &[Scan]) -> usize {
         match self {
             Op::Number(_) | Op::Time => 0,
@@ -106,8 +108,8 @@ impl Op {
     }
 }
 
-/// The side of which several series may match one of the other, and the labels that the result gets
-/// from that one.
+/// A `group_left` or `group_right` modifier. It names the side on which several series may match
+/// one series of the other side, and lists the labels that the result copies from that one series.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum GroupSide {
     Left(Vec<String>),
@@ -117,7 +119,7 @@ pub(crate) enum GroupSide {
 /// A function of a value and a scalar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ScalarFunction {
-    /// To a multiple of the scalar.
+    /// Rounds the value to a multiple of the scalar.
     Round,
     AtLeast,
     AtMost,

@@ -41,7 +41,7 @@ pub(super) fn grouping(modifier: Option<&LabelModifier>) -> Grouping {
     }
 }
 
-/// Whether an aggregation is `topk` or `bottomk`.
+/// Returns which values `topk` or `bottomk` keeps, or `None` for any other aggregation.
 pub(super) fn top(op: TokenType) -> Option<KeptFirst> {
     match op.id() {
         token::T_TOPK => Some(KeptFirst::Highest),

@@ -6,8 +6,9 @@ use super::op::{Arithmetic, BinaryOp, KeptFirst};
 use super::operators::{arithmetic_or_comparison, grouping, top, without_parens};
 use crate::source::Grouping;
 
-/// The order of a result that was sorted, also if each value was then changed in a way that keeps
-/// the order or reverses it.
+/// Returns the order of an expression's result if `sort`, `sort_desc`, `topk` or `bottomk`
+/// determines it. That includes the case that each value is then changed in a way that keeps the
+/// order or reverses it.
 pub(super) fn sorted_by(mut expr: &Expr) -> Option<(KeptFirst, Grouping)> {
     let mut is_reversed = false;
     let (first, grouping) = loop {

@@ -17,20 +17,26 @@ pub(crate) enum Relabel {
 }
 
 impl PartialEq for Relabel {
-    /// Only used in tests of other operations.
+    /// Treats no two relabelings as equal. It exists only so that tests can compare other
+    /// operations.
     fn eq(&self, _: &Self) -> bool {
         false
     }
 }
 
 impl Relabel {
-    /// The label that is set.
+    /// The name of the label that the function sets.
     pub(crate) fn target(&self) -> &str {
         let (Relabel::Replace { to, .. } | Relabel::Join { to, .. }) = self;
         to
     }
 
-    pub(crate) fn replace([to, replacement, from, pattern]: [String; 4]) -> Result<Self, Error> {
+    pub(crate) fn replace(
+        to: String,
+        replacement: String,
+        from: String,
+        pattern: &str,
+    ) -> Result<Self, Error> {
         let invalid = |error: String| {
             Error::Function(format!(
                 "invalid regular expression in label_replace(): {pattern}: {error}"
@@ -38,7 +44,7 @@ impl Relabel {
         };
         let regex = Regex::builder()
             .configure(Regex::config().nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
-            .build(&format!("^(?s:{})$", from_go(&pattern)));
+            .build(&format!("^(?s:{})$", from_go(pattern)));
         let regex = regex.map_err(|e| invalid(e.to_string()))?;
         if to.is_empty() {
             return Err(Error::Function(
@@ -56,8 +62,8 @@ impl Relabel {
         }
     }
 
-    /// Sets the label, and returns its size in bytes. The length of the value is checked before it
-    /// is built.
+    /// Sets the target label in `labels`, and returns its size in bytes, or 0 if the regular
+    /// expression does not match. The length of the value is checked before it is built.
     pub(crate) fn apply(&self, labels: &mut Labels) -> Result<usize, LimitExceeded> {
         let (to, value) = match self {
             Relabel::Replace { to, replacement, from, regex } => {
@@ -92,15 +98,16 @@ fn expand(
 ) -> Result<String, LimitExceeded> {
     let limit = Limit::RESULT_LABEL_LENGTH;
     let mut value = String::new();
-    let mut left_out = 0;
+    let mut omitted = 0;
     interpolate::string(
         replacement,
         |group, value| {
             let part = found.get_group(group).map_or("", |span| &text[span.range()]);
-            if value.len() > limit.allowed { left_out += part.len() } else { value.push_str(part) }
+            if value.len() > limit.allowed { omitted += part.len() } else { value.push_str(part) }
         },
         |name| regex.group_info().to_index(found.pattern().expect("it matches"), name),
         &mut value,
     );
-    limit.check(value.len() + left_out).map(|()| value)
+    limit.check(value.len() + omitted)?;
+    Ok(value)
 }

@@ -10,7 +10,8 @@ use crate::options::Options;
 use crate::scan::{Output, TopK};
 use crate::source::{AggregateOp, Aggregation, Grouping, TimeMs};
 
-/// With a greater parameter of `topk`, the source returns all series.
+/// The greatest parameter of `topk` or `bottomk` that is pushed down to the source. With a greater
+/// one, the source returns all series.
 const MAX_TOP_K: f64 = 1000.0;
 
 /// A rule that may move the last operations of a program into the scan among them. It then returns
@@ -21,11 +22,12 @@ type Fusion = fn(&[Op], &mut [Scan]) -> Option<(usize, ScanId)>;
 pub enum Optimization {
     /// The source computes the function of each series where its samples are.
     PushFunction,
-    /// It applies an aggregation that stands directly around that function.
+    /// The source also applies an aggregation that stands directly around the function of a scan.
     PushAggregation,
-    /// It computes the quantile of each fine histogram, and returns no histograms.
+    /// The source computes the quantile or fraction of each fine histogram, and returns no
+    /// histograms.
     PushStatistic,
-    /// It leaves out the outputs that `topk` or `bottomk` would drop.
+    /// The source drops the outputs that `topk` or `bottomk` would not keep.
     PushTopK,
     /// Equal scans are read once.
     ShareScans,
@@ -49,7 +51,8 @@ impl Plan {
         self.rewrite_with_subqueries(options, &mut 0);
     }
 
-    /// `scans` is the number of those that have got their numbers.
+    /// Applies the rules to this plan and its subqueries, and numbers their scans. `scans` counts
+    /// the scans that have been numbered so far.
     fn rewrite_with_subqueries(&mut self, options: &Options, scans: &mut usize) {
         if !options.prometheus_semantics {
             exact_rates(self);
@@ -76,7 +79,8 @@ impl Plan {
         }
     }
 
-    /// Offers each beginning of the program to a rule.
+    /// Rebuilds the program one operation at a time, and lets `rule` move the last operations into
+    /// a scan after each.
     fn fuse(&mut self, rule: Fusion) {
         for op in std::mem::take(&mut self.program) {
             self.program.push(op);
@@ -88,12 +92,16 @@ impl Plan {
     }
 }
 
-/// `rate` and `increase` of deltas are sums of windows, which only the source can compute.
+/// Marks the scans of `rate` and `increase` for pushdown. For deltas these functions are sums of
+/// windows, which only the source can compute.
 fn exact_rates(plan: &mut Plan) {
-    plan.scans.iter_mut().for_each(|scan| scan.options.computes_deltas = scan.is_rate());
+    for scan in &mut plan.scans {
+        scan.options.computes_deltas = scan.is_rate();
+    }
 }
 
-/// `histogram_quantile(0.99, sum by (le) (rate(buckets[5m])))` and the like use the fine buckets.
+/// Fuses `histogram_quantile(0.99, sum by (le) (rate(buckets[5m])))` and the like into one scan,
+/// which uses the fine buckets.
 fn fine_buckets(program: &[Op], scans: &mut [Scan]) -> Option<(usize, ScanId)> {
     let (function, operands) = program.split_last()?;
     let (parameters, id, aggregation) = match operands {
@@ -112,7 +120,10 @@ fn fine_buckets(program: &[Op], scans: &mut [Scan]) -> Option<(usize, ScanId)> {
         }
         _ => return None,
     };
-    let scan = Some(&mut scans[id.0]).filter(|scan| scan.is_rate() && scan.statistic.is_none())?;
+    let scan = &mut scans[id.0];
+    if !scan.is_rate() || scan.statistic.is_some() {
+        return None;
+    }
     scan.aggregation = aggregation.cloned();
     scan.statistic = Some(statistic);
     scan.options.output = Output::Histograms;
@@ -138,7 +149,8 @@ fn last_constant(program: &[Op]) -> Option<(&[Op], f64)> {
     (!value.is_nan()).then_some((before, value))
 }
 
-/// A difference of a counter's values at two times lacks the series that have ended in between.
+/// Marks the scans of counters whose values at two times the query subtracts. Such a difference
+/// lacks the series that have ended in between, so the source has to warn about them.
 fn counter_differences(plan: &mut Plan) {
     use RangeFunction::{Delta, Derivative, Increase, InstantDelta, InstantRate, Rate};
 
@@ -146,7 +158,7 @@ fn counter_differences(plan: &mut Plan) {
         |op: &Op| matches!(op, Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Sub), .. });
     let has_difference = plan.program.iter().any(is_difference);
     for position in 0..plan.scans.len() {
-        let other_time = time_to_compare(&plan.scans, position).filter(|_| has_difference);
+        let other_time = if has_difference { time_to_compare(&plan.scans, position) } else { None };
         let scan = &mut plan.scans[position];
         if let Some(subquery) = &mut scan.subquery
             && let Some(Rate | Increase | Delta | InstantRate | InstantDelta | Derivative) =
@@ -163,17 +175,19 @@ fn counter_differences(plan: &mut Plan) {
     }
 }
 
-/// Another time at which the plan reads counters. Of the scans with one selector, only the last
-/// gets it, since they would all count the same series.
+/// Returns the `@` time and the offset of another scan that reads counters at a different time than
+/// the scan at `position`. Of the scans with one selector, only the last gets a result, since they
+/// would all count the same series.
 fn time_to_compare(scans: &[Scan], position: usize) -> Option<(Option<TimeMs>, TimeMs)> {
     let scan = &scans[position];
-    let is_other =
-        |of: &&Scan| of.has_counter_values() && (of.at, of.offset) != (scan.at, scan.offset);
-    let has_twin = |of: &Scan| is_other(&of) && of.has_same_selector(scan);
+    let is_other = |other: &&Scan| {
+        other.has_counter_values() && (other.at, other.offset) != (scan.at, scan.offset)
+    };
+    let has_twin = |other: &Scan| is_other(&other) && other.has_same_selector(scan);
     if !scan.has_counter_values() || scans[position..].iter().any(has_twin) {
         return None;
     }
-    let other = scans.iter().find(|of| has_twin(of)).or(scans.iter().find(is_other))?;
+    let other = scans.iter().find(|other| has_twin(other)).or(scans.iter().find(is_other))?;
     Some((other.at, other.offset))
 }
 
@@ -200,7 +214,8 @@ fn push_statistic(plan: &mut Plan) {
     }
 }
 
-/// The operation stays in the plan, since the source may return more outputs.
+/// Tells a scan directly under `topk` or `bottomk` how many outputs are needed. The operation stays
+/// in the plan, since the source may return more outputs.
 fn push_top_k(plan: &mut Plan) {
     for ops in plan.program.windows(3) {
         if let [Op::Number(count), Op::Scan(id), Op::Top { kept_first, grouping }] = ops
@@ -220,7 +235,9 @@ fn share_scans(plan: &mut Plan) {
     for scan in std::mem::take(&mut plan.scans) {
         let known = plan.scans.iter().position(|known| known.has_same_result(&scan));
         new_ids.push(ScanId(known.unwrap_or(plan.scans.len())));
-        plan.scans.extend(known.is_none().then_some(scan));
+        if known.is_none() {
+            plan.scans.push(scan);
+        }
     }
     for op in &mut plan.program {
         if let Op::Scan(id) = op {

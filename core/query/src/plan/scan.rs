@@ -12,23 +12,25 @@ use crate::steps::Steps;
 
 #[derive(Debug, Default)]
 pub(crate) struct Scan {
-    /// The number by which the text of the plan and the report of the query call it.
+    /// The number that identifies this scan in the text of the plan and in the query's report.
     pub(crate) number: usize,
-    /// They are sorted by their labels.
+    /// The label matchers of the selector, sorted by label name.
     pub(crate) matchers: Vec<Matcher>,
     /// The `offset` modifier: how far the evaluation time is moved back, or forward if negative.
     pub(crate) offset: TimeMs,
     /// The `@` modifier: the time at which the selector is evaluated, whatever the evaluation time.
     pub(crate) at: Option<TimeMs>,
-    /// The samples are the results of this query. `None`: they are selected by the matchers.
+    /// The subquery whose results are the scan's samples. `None` if the matchers select them.
     pub(crate) subquery: Option<Subquery>,
     /// The length of the range. `None` for an instant selector, which has the lookback.
     pub(crate) range_ms: Option<TimeMs>,
     /// The function that is applied to the samples of each range.
     pub(crate) function: Option<RangeFunction>,
-    /// Only rules set this and the remaining fields.
+    /// The aggregation that was pushed down into the scan. Only the rewrite rules set it and the
+    /// fields after it.
     pub(crate) aggregation: Option<Aggregation>,
-    /// What is computed from the histograms, which is exact where they have fine buckets.
+    /// The quantile or fraction that the scan computes from histograms. It is exact where they have
+    /// fine buckets.
     pub(crate) statistic: Option<Statistic>,
     /// The `@` and the offset of another scan of counters, if the query takes their difference.
     pub(crate) compared_with: Option<(Option<TimeMs>, TimeMs)>,
@@ -39,7 +41,8 @@ pub(crate) struct Scan {
 #[derive(Debug)]
 pub(crate) struct Subquery {
     pub(crate) plan: Box<Plan>,
-    /// `None`: the engine's default.
+    /// The interval between the subquery's evaluation times. `None` stands for the engine's
+    /// default.
     pub(crate) step: Option<TimeMs>,
 }
 
@@ -81,7 +84,8 @@ impl Scan {
         self.range_ms.is_none() && self.function.is_none()
     }
 
-    /// Whether the result for a counter is its present value.
+    /// True if the scan returns the current value of a counter, and not its rate: it is a plain
+    /// selector, `last_over_time` or `max_over_time`.
     pub(super) fn has_counter_values(&self) -> bool {
         let is_last = matches!(self.function, Some(RangeFunction::Last | RangeFunction::Max));
         self.subquery.is_none() && (is_last || self.is_latest())
@@ -92,7 +96,8 @@ impl Scan {
         self.subquery.is_none() && self.function.is_some_and(RangeFunction::expects_counter)
     }
 
-    /// Whether a source has all that it needs to compute the function.
+    /// True if a source can compute the scan's function on its own: the scan has no subquery, and
+    /// the function takes no scalar.
     pub(super) fn is_computable(&self) -> bool {
         let is_plain = self.function.is_some_and(|function| !function.takes_scalar());
         self.subquery.is_none() && (is_plain || self.is_latest())

@@ -8,52 +8,56 @@ use tributary_model::CHURNING_LABELS;
 use super::{Arithmetic, BinaryOp, Comparison, Op, Plan, RangeFunction, Scan, SetOp};
 use crate::source::{AggregateOp, Aggregation, Grouping};
 
-/// What happens to the result of an operation.
+/// How a query uses the result of an operation, as far as it matters for silent series.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use {
     Other,
-    /// It is tested for being low.
+    /// The result is tested for being low, as in `x == 0` or `x < 1`.
     Tested,
-    /// It goes into a sum that is tested for being low.
+    /// The result goes into a sum that is tested for being low.
     InTestedSum,
 }
 
-pub(super) fn keep_silent_series(plan: &mut Plan, of_result: Use) {
+pub(super) fn keep_silent_series(plan: &mut Plan, result_use: Use) {
     use RangeFunction::{Average, Last, Max, Min, Sum};
 
     let operands = plan.operands();
     let Plan { program, scans, .. } = plan;
     let mut uses = vec![Use::Other; program.len()];
     if let Some(last) = uses.last_mut() {
-        *last = of_result;
+        *last = result_use;
     }
     for (position, op) in program.iter().enumerate().rev() {
-        let own = &operands[position];
+        let op_operands = &operands[position];
         let own_use = uses[position];
         match op {
             Op::Binary { op: BinaryOp::Comparison(comparison), .. } => {
                 use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
-                match (comparison, &program[own[0]]) {
-                    (Equal | Greater | GreaterOrEqual, Op::Number(_)) => uses[own[1]] = Use::Tested,
-                    (Equal | Less | LessOrEqual, _) => uses[own[0]] = Use::Tested,
+                match (comparison, &program[op_operands[0]]) {
+                    (Equal | Greater | GreaterOrEqual, Op::Number(_)) => {
+                        uses[op_operands[1]] = Use::Tested;
+                    }
+                    (Equal | Less | LessOrEqual, _) => uses[op_operands[0]] = Use::Tested,
                     _ => {}
                 }
             }
             // A share of the present requests has no value without them in any case.
             Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Div), .. }
-                if is_present_rate(&program[..=own[1]], scans) => {}
+                if is_present_rate(&program[..=op_operands[1]], scans) => {}
             Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Add | Arithmetic::Mul), .. } => {
-                own.iter().for_each(|operand| uses[*operand] = own_use);
+                for &operand in op_operands {
+                    uses[operand] = own_use;
+                }
             }
             Op::Aggregate(aggregation) if own_use != Use::Other && is_lasting_sum(aggregation) => {
-                uses[own[0]] = Use::InTestedSum;
+                uses[op_operands[0]] = Use::InTestedSum;
             }
             Op::Binary { op: BinaryOp::Arithmetic(Arithmetic::Sub | Arithmetic::Div), .. }
             | Op::Set { op: SetOp::And, .. }
             | Op::Map(_)
             | Op::MapWith(_)
             | Op::Clamp
-            | Op::Relabel(_) => uses[own[0]] = own_use,
+            | Op::Relabel(_) => uses[op_operands[0]] = own_use,
             Op::Scan(id) => {
                 let scan = &mut scans[id.0];
                 scan.options.keeps_silent_series = own_use == Use::InTestedSum && scan.is_rate();
@@ -74,7 +78,8 @@ fn is_present_rate(program: &[Op], scans: &[Scan]) -> bool {
     scans[id.0].is_rate() && scans[id.0].offset == 0
 }
 
-/// A sum by a label whose values come and go ends as its series do.
+/// True for a sum whose groups outlive their series. That excludes sums by a label whose values
+/// come and go, such as the span name or version, which end as their series do.
 fn is_lasting_sum(Aggregation { op, grouping }: &Aggregation) -> bool {
     *op == AggregateOp::Sum
         && matches!(grouping, Grouping::By(_))

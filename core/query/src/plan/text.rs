@@ -27,7 +27,8 @@ pub struct PlanStep {
 pub(crate) struct SelectorText<'a>(pub(crate) &'a [Matcher]);
 
 impl Plan {
-    /// Appends the steps from the result down to the scans.
+    /// Appends the steps of this plan to `steps`, from the result down to the scans, beginning at
+    /// the indentation `depth`.
     pub(crate) fn describe(&self, depth: usize, steps: &mut Vec<PlanStep>) {
         if let Root::Text(text) = &self.root {
             return steps.push(PlanStep { depth, text: format!("{text:?}"), scan: None });
@@ -54,7 +55,7 @@ impl Plan {
 }
 
 impl Scan {
-    /// What PromQL cannot say about a scan.
+    /// Describes the options of the scan that PromQL has no syntax for, such as ", as samples".
     fn remarks(&self) -> String {
         let mut remarks = String::new();
         if !self.options.computes_samples && !self.options.computes_deltas {
@@ -82,8 +83,10 @@ impl Display for Scan {
             None => SelectorText(&self.matchers).to_string(),
         };
         if let Some(range_ms) = self.range_ms {
-            let step = self.subquery.as_ref().map(|of| of.step.map(duration).unwrap_or_default());
-            let step = step.map(|step| format!(":{step}")).unwrap_or_default();
+            let step = match &self.subquery {
+                Some(subquery) => format!(":{}", subquery.step.map(duration).unwrap_or_default()),
+                None => String::new(),
+            };
             text += &format!("[{}{step}]", duration(range_ms));
         }
         if let Some(at) = self.at {
@@ -164,7 +167,7 @@ impl Display for Aggregation {
     }
 }
 
-/// It is empty, or begins with a space.
+/// Writes the `by` or `without` clause with a leading space, or nothing for `by ()`.
 impl Display for Grouping {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
@@ -175,7 +178,7 @@ impl Display for Grouping {
     }
 }
 
-/// It is empty, or begins with a space.
+/// Writes the `on` or `ignoring` clause with a leading space, or nothing for `ignoring ()`.
 impl Display for Matching {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
@@ -188,10 +191,11 @@ impl Display for Matching {
 
 impl Display for SelectorText<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let is_name = |one: &&Matcher| one.name() == METRIC_NAME && one.op() == MatchOp::Equal;
+        let is_name =
+            |matcher: &&Matcher| matcher.name() == METRIC_NAME && matcher.op() == MatchOp::Equal;
         let name = self.0.iter().find(is_name).map_or("", Matcher::value);
         let others = self.0.iter().filter(|matcher| !is_name(matcher));
-        let others = Vec::from_iter(others.map(Matcher::to_string)).join(", ");
+        let others = others.map(Matcher::to_string).collect::<Vec<_>>().join(", ");
         if others.is_empty() { f.write_str(name) } else { write!(f, "{name}{{{others}}}") }
     }
 }

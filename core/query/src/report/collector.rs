@@ -13,9 +13,9 @@ use tributary_store::ReadCounters;
 use super::phase::PhaseTimes;
 use super::{CoreReport, Counts, Phase, QueryReport, ReadReport, abbreviated, seconds};
 
-/// The number of reads that a report lists.
+/// The most reads that a report lists. It keeps the slowest.
 pub(super) const MAX_READS: usize = 10;
-/// The length of a selector, a reason or a label in a report, in bytes.
+/// The maximum length of a selector, a reason or a label in a report, in bytes.
 const MAX_TEXT_BYTES: usize = 300;
 
 /// The number of a read within its query.
@@ -37,12 +37,13 @@ pub(super) struct Collector {
 pub(super) struct RunningRead {
     began: Instant,
     phases: PhaseTimes,
-    /// The shards of this core count here.
+    /// The counters to which this core's shards add what they read.
     pub(super) counters: Arc<ReadCounters>,
     label_sets: u64,
     /// A reason that replaces the planner's, because the planner does not get the user's request.
     overriding_reason: Option<String>,
-    /// The texts, and what other cores have reported.
+    /// The part of the read's report that is recorded directly: its texts, and the work of other
+    /// cores.
     report: ReadReport,
 }
 
@@ -85,7 +86,7 @@ impl Collector {
         self.running.get_mut(&id?)
     }
 
-    /// The phases of a read, or with `None` those of the query.
+    /// Returns the phase times of a running read, or those of the whole query if `id` is `None`.
     pub(super) fn phases(&mut self, id: Option<ReadId>) -> Option<&mut PhaseTimes> {
         match id {
             Some(id) => self.running.get_mut(&id).map(|read| &mut read.phases),

@@ -30,7 +30,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// The sums saturate, since another core may report any number.
+    /// Adds two sets of counts. The sums saturate, since another core may report any number.
     pub(super) fn plus(self, other: Counts) -> Counts {
         Counts {
             label_sets: self.label_sets.saturating_add(other.label_sets),

@@ -14,11 +14,11 @@ use tracing_subscriber::registry::{LookupSpan, SpanRef};
 use super::collector::{Collector, ReadId};
 use super::{Phase, TARGET};
 
-/// The layer that reports need. It has a filter of its own, so the log's filter must apply only to
-/// the log's layer.
+/// Returns the `tracing` layer that collects the spans of queries into reports. It has a filter of
+/// its own, so the log's filter must apply only to the log's layer.
 pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
-    let of_queries = filter_fn(|span| span.target() == TARGET && *span.level() <= Level::DEBUG);
-    Collecting.with_filter(of_queries.with_max_level_hint(Level::DEBUG))
+    let query_spans = filter_fn(|span| span.target() == TARGET && *span.level() <= Level::DEBUG);
+    Collecting.with_filter(query_spans.with_max_level_hint(Level::DEBUG))
 }
 
 /// The query and the read to which a span belongs. It is kept in the span's extensions.
@@ -30,7 +30,7 @@ pub(super) struct Owner {
 
 impl Owner {
     /// The owner of a span, or else of its nearest ancestor that has one.
-    pub(super) fn of<'a, R: LookupSpan<'a>>(span: &SpanRef<'a, R>) -> Option<Owner> {
+    pub(super) fn for_span<'a, R: LookupSpan<'a>>(span: &SpanRef<'a, R>) -> Option<Owner> {
         span.scope().find_map(|span| span.extensions().get::<Owner>().cloned())
     }
 }
@@ -41,7 +41,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Collecting {
     fn on_new_span(&self, fields: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
         let Some(span) = context.span(id) else { return };
         let Some(phase) = Phase::from_span_name(span.name()) else { return };
-        let Some(Owner { collector, mut read }) = Owner::of(&span) else { return };
+        let Some(Owner { collector, mut read }) = Owner::for_span(&span) else { return };
         let mut query = collector.lock();
         let now = Instant::now();
         if phase == Phase::Select {
@@ -57,14 +57,16 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Collecting {
     }
 
     fn on_record(&self, id: &Id, fields: &Record<'_>, context: Context<'_, S>) {
-        let Some(owner) = context.span(id).as_ref().and_then(Owner::of) else { return };
+        let Some(owner) = context.span(id).as_ref().and_then(Owner::for_span) else { return };
         if let Some(read) = owner.collector.lock().read(owner.read) {
             fields.record(read);
         }
     }
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
-        let Some(owner) = context.event_span(event).as_ref().and_then(Owner::of) else { return };
+        let Some(owner) = context.event_span(event).as_ref().and_then(Owner::for_span) else {
+            return;
+        };
         if let Some(read) = owner.collector.lock().read(owner.read) {
             event.record(read);
         }

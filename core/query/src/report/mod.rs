@@ -66,7 +66,7 @@ impl Write for LimitedText {
     }
 }
 
-/// Whole microseconds, which are short in JSON.
+/// Converts a duration to seconds, truncated to whole microseconds so that it is short in JSON.
 fn seconds(duration: Duration) -> f64 {
     duration.as_micros() as f64 / 1e6
 }

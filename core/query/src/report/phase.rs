@@ -84,7 +84,7 @@ impl PhaseTimes {
         }
     }
 
-    /// The times in seconds, with the spans that are still open.
+    /// Returns the time of each phase up to `now` in seconds, including spans that are still open.
     pub(super) fn until(&self, now: Instant) -> BTreeMap<Phase, f64> {
         let total = |watch: &Stopwatch| match watch.open_spans {
             0 => watch.before,

@@ -22,8 +22,9 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// `span` has the target [`TARGET`](super::TARGET), and a name that is not that of a phase.
-    /// Inside another recording, this one keeps its spans for itself.
+    /// Starts recording the work that runs in `span`, which must have the target
+    /// [`TARGET`](super::TARGET) and a name that is not that of a phase. If recordings are nested,
+    /// only the inner one counts its spans.
     pub fn start(span: Span) -> Self {
         let collector = Arc::new(Mutex::new(Collector::new(Instant::now())));
         let owner = Owner { collector: collector.clone(), read: None };
@@ -44,7 +45,8 @@ impl Recording {
         self.collector.lock().elapsed()
     }
 
-    /// The report for the core that has asked for this work. `None` if spans are not collected.
+    /// Returns the report as a message for the core that has requested this work, or `None` if
+    /// spans are not collected.
     pub(crate) fn to_message(&self) -> Option<proto::ReadReport> {
         if self.span.is_disabled() {
             return None;
@@ -58,8 +60,8 @@ pub fn current_report() -> QueryReport {
     current_owner().map(|owner| owner.collector.lock().report(Instant::now())).unwrap_or_default()
 }
 
-/// The counters for the views of the running read. A report takes their values when it is made, so
-/// it includes the rows of a read that never ends.
+/// Returns the counters to which the store's views add for the running read. A report takes their
+/// values when it is made, so it includes the rows of a read that never ends.
 pub(crate) fn current_counters() -> Option<Arc<ReadCounters>> {
     let owner = current_owner()?;
     owner.collector.lock().read(owner.read).map(|read| read.counters.clone())
@@ -75,7 +77,7 @@ pub(crate) fn add_other_core(core: u64, work: &proto::ReadReport) {
 
 #[allow(clippy::redundant_closure, reason = "the function alone would have only one lifetime")]
 fn current_owner() -> Option<Owner> {
-    in_registry(&Span::current(), |span| Owner::of(span))
+    in_registry(&Span::current(), |span| Owner::for_span(span))
 }
 
 /// Calls `visit` with the subscriber's data of a span, unless the span is disabled.

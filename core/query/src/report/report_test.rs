@@ -98,7 +98,7 @@ async fn queries_on_one_thread_keep_their_reads_apart() {
         [(first, "first", 1), (second, "second", 2), (inner, "inner", 4)]
     {
         let report = recording.report();
-        assert_eq!(Vec::from_iter(report.reads.iter().map(|read| &read.selector)), [name]);
+        assert_eq!(report.reads.iter().map(|read| &read.selector).collect::<Vec<_>>(), [name]);
         assert_eq!(report.counts.label_sets, label_sets);
     }
     assert_eq!(current_report(), QueryReport::default());
@@ -195,7 +195,7 @@ async fn cancelled_query_is_logged_with_the_read_that_was_running() {
 
     run(2).await;
     let latest = slow_queries.latest(&tenant("shop"), 60_000);
-    let listed = Vec::from_iter(latest.iter().map(|slow| (slow.outcome, slow.ended_ms)));
+    let listed: Vec<_> = latest.iter().map(|slow| (slow.outcome, slow.ended_ms)).collect();
     assert_eq!(listed, [("success", 60_000), ("cancelled", 57_000)]);
     assert!(slow_queries.latest(&tenant("other"), 60_000).is_empty());
 }
@@ -208,7 +208,9 @@ async fn flood_of_slow_queries_is_limited_and_leaves_capacity_for_other_tenants(
         drop(slow_queries.watch(Span::none(), &tenant(name), QueryDescription::new("", query)));
     };
     run("quiet", "first");
-    (0..1_000).for_each(|number| run("noisy", &number.to_string()));
+    for number in 0..1_000 {
+        run("noisy", &number.to_string());
+    }
     run("quiet", "second");
     let lines = log.take_lines();
     assert_eq!(lines.len(), LINES_OF_TENANT + 2);
@@ -219,8 +221,10 @@ async fn flood_of_slow_queries_is_limited_and_leaves_capacity_for_other_tenants(
     assert_eq!(noisy[0].description.query, "999");
 
     sleep(LOG_INTERVAL).await;
-    let names = Vec::from_iter((0..2 * KEPT).map(|number| format!("t{number}")));
-    names.iter().for_each(|name| run(name, ""));
+    let names: Vec<_> = (0..2 * KEPT).map(|number| format!("t{number}")).collect();
+    for name in &names {
+        run(name, "");
+    }
     assert_eq!(log.take_lines().len(), LINES);
     let kept = names.iter().map(|name| slow_queries.latest(&tenant(name), 0).len());
     assert_eq!(kept.sum::<usize>(), KEPT);
@@ -236,16 +240,20 @@ async fn slow_rules_do_not_evict_slow_requests() {
     };
     run("shop", Requester::Client, "first");
     // The rules reach the limits of this tenant, and those of all tenants.
-    (0..2 * KEPT_OF_TENANT).for_each(|_| run("shop", Requester::Evaluator, "rule"));
+    for _ in 0..2 * KEPT_OF_TENANT {
+        run("shop", Requester::Evaluator, "rule");
+    }
     assert_eq!(slow_queries.latest(&tenant("shop"), 0).len(), KEPT_OF_TENANT + 1);
-    (0..KEPT).for_each(|number| run(&format!("t{number}"), Requester::Evaluator, "rule"));
+    for number in 0..KEPT {
+        run(&format!("t{number}"), Requester::Evaluator, "rule");
+    }
     run("shop", Requester::Client, "second");
 
     let lines = log.take_lines();
     assert_eq!(lines.len(), LINES + 2);
     assert_eq!(lines[LINES + 1]["query"], "second");
     let latest = slow_queries.latest(&tenant("shop"), 0);
-    let listed = Vec::from_iter(latest.into_iter().map(|slow| slow.description.query));
+    let listed: Vec<_> = latest.into_iter().map(|slow| slow.description.query).collect();
     assert_eq!(listed, ["second", "first"]);
 }
 
@@ -258,7 +266,7 @@ async fn new_tenant_does_not_see_the_slow_queries_of_a_deleted_one_with_its_name
     };
     let listed = |name: &str| {
         let latest = slow_queries.latest(&tenant(name), 0);
-        Vec::from_iter(latest.into_iter().map(|slow| slow.description.query))
+        latest.into_iter().map(|slow| slow.description.query).collect::<Vec<_>>()
     };
     let create = |name| RegistryChange::PutTenant { name: tenant(name), spec: Box::default() };
     let mut registry = TenantRegistry::first();

@@ -17,19 +17,23 @@ use ts_rs::TS;
 
 use super::{QueryReport, Recording, abbreviated};
 
-/// The number of slow queries that are kept for one tenant, and for all. The oldest are dropped.
+/// The most slow queries that are kept in memory for one tenant. The oldest are evicted.
 pub(super) const KEPT_OF_TENANT: usize = 20;
+/// The most slow queries that are kept in memory for all tenants together.
 pub(super) const KEPT: usize = 500;
-/// The number of lines in each interval, for one tenant and for all. Further slow queries are
-/// counted in the next line.
+/// The most log lines for one tenant in each [`LOG_INTERVAL`]. Further slow queries are only
+/// counted, and the next line reports their number.
 pub(super) const LINES_OF_TENANT: usize = 10;
+/// The most log lines for all tenants together in each [`LOG_INTERVAL`].
 pub(super) const LINES: usize = 100;
+/// The interval in which the number of log lines is limited.
 pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the queries of a tenant without a tenant file are listed. The tenant registry does not
 /// show that such a tenant was deleted, so its name may be reused only after this time.
 pub(super) const LISTED_WITHOUT_FILE: Duration = Duration::from_secs(3600);
-/// The lengths of the texts of a slow query, in bytes.
+/// The maximum length of a slow query's text, in bytes. Longer ones are abbreviated.
 const MAX_QUERY_BYTES: usize = 2_000;
+/// The maximum length of a slow query's origin, in bytes.
 const MAX_ORIGIN_BYTES: usize = 300;
 
 /// The slow queries of one core. Clones share them. The default considers no query slow.
@@ -94,12 +98,12 @@ pub struct WatchedQuery {
 
 #[derive(Default)]
 struct State {
-    /// The oldest is the first.
+    /// The latest slow queries of all tenants, with the oldest first.
     kept: VecDeque<Kept>,
     interval_began: Option<Instant>,
-    /// The lines that were logged in this interval.
+    /// The number of lines that were logged in this interval, by requester and tenant.
     lines: BTreeMap<Requester, BTreeMap<Tenant, usize>>,
-    /// The slow queries since the last line.
+    /// The number of slow queries since the last log line that were not logged because of a limit.
     not_logged: u64,
 }
 
@@ -114,7 +118,8 @@ struct Kept {
 }
 
 impl SlowQueries {
-    /// A query is slow if it takes at least `threshold`, including the time that it waits.
+    /// Creates an empty log. A query is slow if it takes at least `threshold`, including the time
+    /// that it waits. With `None`, no query is slow.
     pub fn new(threshold: Option<Duration>, access: Arc<Access>) -> Self {
         SlowQueries { threshold, access, state: Arc::default() }
     }
@@ -140,8 +145,8 @@ impl SlowQueries {
         }
     }
 
-    /// The latest slow queries of a tenant, beginning with the last. Those from before the last
-    /// change of its file are left out, since they may be of a deleted tenant with the same name.
+    /// Returns the latest slow queries of a tenant, newest first. Those from before the last change
+    /// of its tenant file are omitted, since they may be of a deleted tenant with the same name.
     pub fn latest(&self, tenant: &Tenant, now_ms: i64) -> Vec<SlowQuery> {
         let revision = self.revision(tenant);
         let is_registered = revision.is_some() || tenant.is_built_in();
@@ -151,14 +156,18 @@ impl SlowQueries {
                 && (is_registered || kept.ended.elapsed() < LISTED_WITHOUT_FILE)
         };
         let state = self.state.lock();
-        let of_tenant = state.kept.iter().rev().filter(is_own);
-        let listed = of_tenant.map(|kept| SlowQuery {
-            ended_ms: now_ms - kept.ended.elapsed().as_millis() as i64,
-            description: kept.description.clone(),
-            outcome: kept.outcome,
-            report: kept.report.clone(),
-        });
-        listed.collect()
+        state
+            .kept
+            .iter()
+            .rev()
+            .filter(is_own)
+            .map(|kept| SlowQuery {
+                ended_ms: now_ms - kept.ended.elapsed().as_millis() as i64,
+                description: kept.description.clone(),
+                outcome: kept.outcome,
+                report: kept.report.clone(),
+            })
+            .collect()
     }
 
     /// The revision of a tenant's file. The tenant registry never uses a revision twice. It is
@@ -194,7 +203,8 @@ impl SlowQueries {
 }
 
 impl QueryDescription {
-    /// Abbreviates long texts.
+    /// Creates the description of a client's query, and abbreviates `origin` and `query` if they
+    /// are long.
     pub fn new(origin: &str, query: &str) -> Self {
         QueryDescription {
             origin: abbreviated(origin, MAX_ORIGIN_BYTES),
@@ -234,8 +244,8 @@ impl Drop for WatchedQuery {
 }
 
 impl State {
-    /// Returns `None` if no further line may be logged now, and otherwise the number of slow
-    /// queries that have got none since the last line.
+    /// Applies the rate limit of the log to a slow query. Returns `None` if it may not be logged,
+    /// and otherwise the number of slow queries that were not logged since the last line.
     fn take_line(&mut self, slow: &Kept) -> Option<u64> {
         let now = slow.ended;
         if self.interval_began.is_none_or(|began| now - began >= LOG_INTERVAL) {
@@ -243,27 +253,29 @@ impl State {
             self.lines.clear();
         }
         let lines = self.lines.entry(slow.description.requester).or_default();
-        let of_tenant = lines.get(&slow.tenant).copied().unwrap_or(0);
-        if of_tenant >= LINES_OF_TENANT || lines.values().sum::<usize>() >= LINES {
+        let tenant_lines = lines.get(&slow.tenant).copied().unwrap_or(0);
+        if tenant_lines >= LINES_OF_TENANT || lines.values().sum::<usize>() >= LINES {
             self.not_logged += 1;
             return None;
         }
-        lines.insert(slow.tenant.clone(), of_tenant + 1);
+        lines.insert(slow.tenant.clone(), tenant_lines + 1);
         Some(std::mem::take(&mut self.not_logged))
     }
 
     fn keep(&mut self, slow: Kept) {
-        let of_requester = self.kept.iter().enumerate();
-        let of_requester = of_requester
+        let same_requester = self
+            .kept
+            .iter()
+            .enumerate()
             .filter(|(_, kept)| kept.description.requester == slow.description.requester);
-        let of_tenant = of_requester.clone().filter(|(_, kept)| kept.tenant == slow.tenant);
-        // The oldest one, if the limit has been reached.
-        let displaced = of_tenant
+        let same_tenant = same_requester.clone().filter(|(_, kept)| kept.tenant == slow.tenant);
+        // Evict the oldest query if the tenant's limit or the total limit has been reached.
+        let evicted = same_tenant
             .rev()
             .nth(KEPT_OF_TENANT - 1)
-            .or_else(|| of_requester.rev().nth(KEPT - 1))
+            .or_else(|| same_requester.rev().nth(KEPT - 1))
             .map(|(index, _)| index);
-        if let Some(index) = displaced {
+        if let Some(index) = evicted {
             self.kept.remove(index);
         }
         self.kept.push_back(slow);

@@ -13,10 +13,17 @@ use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Trial};
 
-/// The variable that names a folder of data, and the folder's default name.
-type Data = (&'static str, &'static str);
-const SCRIPTS: Data = ("PROMQLTEST_DIR", "promqltest");
-const GOLDEN: Data = ("PROMQL_GOLDEN_DIR", "promql-golden");
+/// Where the data of a test is found.
+#[derive(Clone, Copy)]
+struct Data {
+/// The environment variable that names the folder.
+variable: &'static str,
+/// The folder's default name.
+folder: &'static str,
+}
+
+const SCRIPTS: Data = Data { variable: "PROMQLTEST_DIR", folder: "promqltest" };
+const GOLDEN: Data = Data { variable: "PROMQL_GOLDEN_DIR", folder: "promql-golden" };
 
 fn main() -> ExitCode {
     let arguments = Arguments::from_args();
@@ -33,7 +40,8 @@ fn main() -> ExitCode {
 
 /// A test of the data in the folder that the variable names, which has to exist, or else in
 /// `../shared/conformance`. Without either, the test is ignored.
-fn test(name: &str, (variable, folder): Data, run: impl FnOnce(&Path) + Send + 'static) -> Trial {
+fn test(name: &str, data: Data, run: impl FnOnce(&Path) + Send + 'static) -> Trial {
+let Data { variable, folder } = data;
     let named = std::env::var_os(variable).filter(|named| !named.is_empty()).map(PathBuf::from);
     let default =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance").join(folder);

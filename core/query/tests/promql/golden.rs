@@ -18,7 +18,8 @@ const TOLERANCE: f64 = 1e-5;
 /// The number of queries that had the right result when this was last changed. Fewer are a
 /// regression.
 const PASSED: usize = 262;
-/// The middle of the range that all queries have. So they read both the tables and the head.
+/// The time up to which samples are checkpointed. It is the middle of the range that all queries
+/// have, so they read both the tables and the head.
 const CHECKPOINT_MS: i64 = 1_700_004_500_000;
 
 #[tokio::main(flavor = "current_thread")]

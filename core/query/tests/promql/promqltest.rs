@@ -47,8 +47,10 @@ const EXPERIMENTAL_FUNCTIONS: &str = r"\b(limitk|limit_ratio|mad_over_time|ts_of
 
 #[derive(Default)]
 struct Script {
-    /// The evaluations that need no experimental feature: right ones, and all.
-    plain: [usize; 2],
+    /// The number of evaluations that need no experimental feature.
+plain_total: usize,
+    /// The number of those evaluations that give the stated result.
+plain_passed: usize,
     series: BTreeMap<Labels, Samples>,
     passed: usize,
     total: usize,
@@ -66,7 +68,8 @@ pub(crate) async fn run_all(folder: &Path, is_verbose: bool) {
     files.sort();
     let mut passed = 0;
     let mut total = 0;
-    let mut plain = [0; 2];
+let mut plain_passed = 0;
+let mut plain_total = 0;
     let mut failures = String::new();
     for file in files {
         let name = file.file_name().expect("a file").to_string_lossy().into_owned();
@@ -82,11 +85,11 @@ pub(crate) async fn run_all(folder: &Path, is_verbose: bool) {
             writeln!(failures, "{name}:{line}").expect("a string takes it");
         }
         if !EXPERIMENTAL.contains(&&*name) {
-            plain = [plain[0] + script.plain[0], plain[1] + script.plain[1]];
+plain_passed += script.plain_passed;
+plain_total += script.plain_total;
         }
     }
-    let [right, all] = plain;
-    println!("promqltest: {right} of {all} without experimental features");
+println!("promqltest: {plain_passed} of {plain_total} without experimental features");
     println!("promqltest: {passed} of {total}");
     expect_file!["promqltest_failures.txt"].assert_eq(&failures);
 }
@@ -109,17 +112,17 @@ async fn run(name: &str, text: &str, is_verbose: bool) -> Script {
         match first.split_whitespace().next().expect("not empty") {
             command if command.starts_with("load") => {
                 let step = duration(block[0].split_whitespace().nth(1).expect("a step"));
-                block[1..].iter().for_each(|line| script.load(line, step));
+for line in &block[1..] { script.load(line, step); }
             }
             command if command.starts_with("eval") => {
                 script.total += 1;
                 let outcome = script.check(block).await;
                 let is_plain = !experimental.is_match(block[0]);
-                script.plain[1] += usize::from(is_plain);
+script.plain_total += usize::from(is_plain);
                 match outcome {
                     Ok(()) => {
                         script.passed += 1;
-                        script.plain[0] += usize::from(is_plain);
+script.plain_passed += usize::from(is_plain);
                     }
                     Err(reason) => {
                         script.failed_lines.push(line);
@@ -138,14 +141,14 @@ async fn run(name: &str, text: &str, is_verbose: bool) -> Script {
 
 impl Script {
     fn load(&mut self, line: &str, step: i64) {
-        let (metric, values) = metric_of(line);
+        let (metric, values) = split_metric(line);
         if values.starts_with("@st") {
             return;
         }
         let labels = labels(metric);
         let samples = self.series.entry(labels).or_default();
         for (index, value) in points(values).into_iter().enumerate() {
-            samples.extend(value.map(|value| (index as i64 * step, value)));
+if let Some(value) = value { samples.insert(index as i64 * step, value); }
         }
     }
 
@@ -156,7 +159,7 @@ impl Script {
         let mut query = rest.trim();
         let source = MemorySource::default();
         for (labels, samples) in &self.series {
-            let points = Vec::from_iter(samples.clone());
+let points: Vec<_> = samples.clone().into_iter().collect();
             let series = Series::from_points(labels.clone(), &points, &MemoryCheck::default());
             source.add_series(series.expect("memory is never short"));
         }
@@ -164,15 +167,16 @@ impl Script {
             let [_, start, _, end, _, step] = std::array::from_fn(|_| word(&mut query));
             let steps =
                 Steps { start: duration(start), end: duration(end), step: duration(step).max(1) };
-            let expected = Expected::of(command, &block[1..], steps)?;
+let expected = Expected::parse(command, &block[1..], steps)?;
             return expected.check(range(&source, query, steps).await);
         }
         let time = if query.starts_with("at ") {
-            (word(&mut query), duration(word(&mut query))).1
+let _keyword = word(&mut query);
+duration(word(&mut query))
         } else {
             0
         };
-        let mut expected = Expected::of(command, &block[1..], Steps::instant(time))?;
+let mut expected = Expected::parse(command, &block[1..], Steps::instant(time))?;
         expected.check(instant(&source, query, time).await)?;
         let Ok(tree) = promql_parser::parser::parse(query) else { return Ok(()) };
         if let Some(fixed) = fixed(tree.clone(), time) {
@@ -343,7 +347,7 @@ fn without_details(note: &str) -> &str {
 }
 
 impl Expected {
-    fn of(command: &str, lines: &[&str], steps: Steps) -> Result<Self, String> {
+    fn parse(command: &str, lines: &[&str], steps: Steps) -> Result<Self, String> {
         let notes =
             |kind| Notes { is_any: command.contains(kind).then_some(true), ..Notes::default() };
         let mut expected = Expected {
@@ -397,7 +401,7 @@ impl Expected {
                 ("expect", _) => return Err(format!("not checked: {line}")),
                 (word, "") if number(word).is_some() => expected.scalar = number(word),
                 _ => {
-                    let (metric, values) = metric_of(line);
+                    let (metric, values) = split_metric(line);
                     expected.states_gauges |= values.contains("counter_reset_hint");
                     expected.series.insert(labels(metric), points(values));
                 }
@@ -483,9 +487,11 @@ fn compare(value: Value, expected: &Expected) -> Result<(), String> {
                     .map_or(value.float().to_string(), |histogram| format!("{histogram:?}"))
             };
             let [mine, theirs] = [mine, theirs].map(|samples| {
-                Vec::from_iter(
-                    samples.into_iter().flatten().map(|(time, value)| (time, text(value))),
-                )
+                samples
+                    .into_iter()
+                    .flatten()
+                    .map(|(time, value)| (time, text(value)))
+                    .collect::<Vec<_>>()
             });
             let _ = write!(problems, "{labels}: {mine:?}, not {theirs:?}; ");
         }
@@ -498,7 +504,7 @@ fn close(a: f64, b: f64) -> bool {
 }
 
 /// Divides a line into the metric and its values.
-fn metric_of(line: &str) -> (&str, &str) {
+fn split_metric(line: &str) -> (&str, &str) {
     let mut depth = 0;
     let mut quote = None;
     for (at, character) in line.char_indices() {

@@ -13,7 +13,7 @@ const MINUTE: i64 = 60 * SECOND;
 const STALE: f64 = f64::from_bits(SampleValue::STALE_BITS);
 
 /// Series written as `name{label="value"}`, with samples at `(seconds, value)`.
-fn source_of(series: &[(&str, &[(i64, f64)])]) -> MemorySource {
+fn source_with(series: &[(&str, &[(i64, f64)])]) -> MemorySource {
     complete(series, None)
 }
 
@@ -82,7 +82,7 @@ async fn error(source: &MemorySource, query: &str) -> String {
 
 #[tokio::test]
 async fn lookback_excludes_its_left_end() {
-    let source = source_of(&[("a", &[(100, 7.0)])]);
+    let source = source_with(&[("a", &[(100, 7.0)])]);
     assert_eq!(value(&source, "a", 99).await, None);
     assert_eq!(value(&source, "a", 100).await, Some(7.0));
     assert_eq!(value(&source, "a", 399).await, Some(7.0));
@@ -91,14 +91,14 @@ async fn lookback_excludes_its_left_end() {
 
 #[tokio::test]
 async fn ranges_exclude_their_left_end() {
-    let source = source_of(&[("a", &[(0, 1.0), (60, 2.0), (120, 4.0)])]);
+    let source = source_with(&[("a", &[(0, 1.0), (60, 2.0), (120, 4.0)])]);
     assert_eq!(value(&source, "delta(a[1m])", 120).await, None);
     assert_eq!(value(&source, "delta(a[61s])", 120).await, Some(2.0 * 61.0 / 60.0));
 }
 
 #[tokio::test]
 async fn offsets_move_the_evaluation_time_back_and_ahead() {
-    let source = source_of(&[("a", &[(0, 1.0), (60, 2.0), (120, 3.0)])]);
+    let source = source_with(&[("a", &[(0, 1.0), (60, 2.0), (120, 3.0)])]);
     assert_eq!(value(&source, "a offset 1m", 120).await, Some(2.0));
     assert_eq!(value(&source, "a offset -1m", 60).await, Some(3.0));
     assert_eq!(value(&source, "increase(a[90s] offset 1m)", 120).await, Some(1.5));
@@ -106,7 +106,7 @@ async fn offsets_move_the_evaluation_time_back_and_ahead() {
 
 #[tokio::test]
 async fn a_stale_marker_ends_a_series_until_its_next_sample() {
-    let source = source_of(&[("a", &[(0, 1.0), (10, STALE), (20, 3.0)])]);
+    let source = source_with(&[("a", &[(0, 1.0), (10, STALE), (20, 3.0)])]);
     assert_eq!(rows(&source, "a", (0, 30, 10)).await, [r#"{__name__="a"} 1 - 3 3"#]);
     // Within a range it is no sample at all.
     assert_eq!(value(&source, "delta(a[25s])", 20).await, Some(2.0 * 25.0 / 20.0));
@@ -163,7 +163,7 @@ async fn complete_and_plain_series_stand_side_by_side() {
 
 #[tokio::test]
 async fn a_burst_at_the_birth_of_a_series_counts_exactly() {
-    let source = source_of(&[("calls_total", &[(590, 0.0), (600, 10.0)])]);
+    let source = source_with(&[("calls_total", &[(590, 0.0), (600, 10.0)])]);
     assert_eq!(value(&source, "increase(calls_total[5m])", 600).await, Some(10.0));
     assert_eq!(value(&source, "rate(calls_total[5m])", 600).await, Some(10.0 / 300.0));
 }
@@ -171,7 +171,7 @@ async fn a_burst_at_the_birth_of_a_series_counts_exactly() {
 #[tokio::test]
 async fn counters_that_begin_anew_lose_nothing() {
     let samples = [(0, 10.0), (60, 20.0), (120, 5.0), (180, 15.0), (240, 3.0)];
-    let source = source_of(&[("a_total", &samples)]);
+    let source = source_with(&[("a_total", &samples)]);
     // 10 up, 5 after the first fall, 10 up, 3 after the second: 28 in 240 s; the window reaches 1 s
     // further back.
     let expected = 28.0 * (241.0 / 240.0);
@@ -183,13 +183,13 @@ async fn counters_that_begin_anew_lose_nothing() {
 async fn a_counter_is_not_stretched_to_before_zero() {
     // The counter would have been zero 5 s before its first sample, which lies 10 s into the
     // window.
-    let source = source_of(&[("a_total", &[(10, 5.0), (20, 15.0), (30, 25.0)])]);
+    let source = source_with(&[("a_total", &[(10, 5.0), (20, 15.0), (30, 25.0)])]);
     assert_eq!(value(&source, "increase(a_total[30s])", 30).await, Some(25.0));
 }
 
 #[tokio::test]
 async fn names_go_where_the_value_is_no_longer_the_metric() {
-    let source = source_of(&[(r#"a{x="1"}"#, &[(0, 2.0)])]);
+    let source = source_with(&[(r#"a{x="1"}"#, &[(0, 2.0)])]);
     let first = async |query: &str| rows(&source, query, (0, 0, 1)).await.join(";");
     assert_eq!(first("a > 1").await, r#"{__name__="a",x="1"} 2"#);
     assert_eq!(first("1 < a").await, r#"{__name__="a",x="1"} 2"#);
@@ -206,18 +206,18 @@ async fn names_go_where_the_value_is_no_longer_the_metric() {
 
 #[tokio::test]
 async fn rows_that_lose_what_tells_them_apart_are_an_error() {
-    let both = source_of(&[("a", &[(0, 1.0), (60, 1.0)]), ("b", &[(60, 1.0)])]);
+    let both = source_with(&[("a", &[(0, 1.0), (60, 1.0)]), ("b", &[(60, 1.0)])]);
     let query = r#"{__name__=~"a|b"} + 1"#;
     assert_eq!(error(&both, query).await, "vector cannot contain metrics with the same labelset");
     // Where they never meet, they are one.
-    let taking_turns = source_of(&[("a", &[(0, 1.0), (10, STALE)]), ("b", &[(20, 5.0)])]);
+    let taking_turns = source_with(&[("a", &[(0, 1.0), (10, STALE)]), ("b", &[(20, 5.0)])]);
     assert_eq!(rows(&taking_turns, query, (0, 20, 10)).await, ["{} 2 - 6"]);
     assert_eq!(rows(&taking_turns, "-(a or b)", (0, 20, 10)).await, ["{} -1 - -5"]);
 }
 
 #[tokio::test]
 async fn matching_is_one_to_one_or_an_error() {
-    let source = source_of(&[
+    let source = source_with(&[
         (r#"a{x="1"}"#, &[(60, 6.0)]),
         (r#"b{x="1",y="1"}"#, &[(60, 2.0)]),
         (r#"b{x="1",y="2"}"#, &[(60, 3.0)]),
@@ -242,7 +242,7 @@ async fn matching_is_one_to_one_or_an_error() {
 
 #[tokio::test]
 async fn matching_goes_on_after_duplicates_that_had_nothing_on_the_left() {
-    let source = source_of(&[
+    let source = source_with(&[
         ("total", &[(60, 20.0)]),
         (r#"part{pod="old"}"#, &[(0, 1.0), (30, STALE)]),
         (r#"part{pod="new"}"#, &[(0, 2.0), (60, 4.0)]),
@@ -252,7 +252,7 @@ async fn matching_goes_on_after_duplicates_that_had_nothing_on_the_left() {
 
 #[tokio::test]
 async fn series_that_take_turns_match_one_to_one() {
-    let source = source_of(&[
+    let source = source_with(&[
         ("total", &[(0, 10.0), (60, 20.0)]),
         (r#"part{pod="old"}"#, &[(0, 1.0), (30, STALE)]),
         (r#"part{pod="new"}"#, &[(60, 4.0)]),
@@ -263,7 +263,7 @@ async fn series_that_take_turns_match_one_to_one() {
 
 #[tokio::test]
 async fn vectors_are_sets_of_what_they_match_on() {
-    let source = source_of(&[
+    let source = source_with(&[
         (r#"a{x="1"}"#, &[(0, 1.0)]),
         (r#"a{x="2"}"#, &[(0, 2.0)]),
         (r#"b{x="2"}"#, &[(0, 3.0), (60, 3.0)]),
@@ -283,11 +283,11 @@ async fn quantiles_come_of_grouped_rates() {
     let bucket = |le: &str| format!(r#"x_bucket{{le="{le}",pod="p"}}"#);
     let low = bucket("1");
     let high = bucket("2.0");
-    let all = bucket("+Inf");
-    let source = source_of(&[
+    let infinite = bucket("+Inf");
+    let source = source_with(&[
         (&low, &[(0, 0.0), (60, 10.0)]),
         (&high, &[(0, 0.0), (60, 20.0)]),
-        (&all, &[(0, 0.0), (60, 20.0)]),
+        (&infinite, &[(0, 0.0), (60, 20.0)]),
     ]);
     let query = "histogram_quantile(0.75, sum by (le) (rate(x_bucket[2m])))";
     assert_eq!(value(&source, query, 60).await, Some(1.5));
@@ -300,7 +300,7 @@ async fn quantiles_come_of_grouped_rates() {
 
 #[tokio::test]
 async fn rates_of_what_may_be_no_counter_are_told() {
-    let source = source_of(&[("temperature", &[(0, 1.0), (60, 2.0)])]);
+    let source = source_with(&[("temperature", &[(0, 1.0), (60, 2.0)])]);
     let answer = instant(&source, "rate(temperature[2m])", 60).await.expect("answers");
     assert_eq!(
         answer.infos,
@@ -311,7 +311,7 @@ async fn rates_of_what_may_be_no_counter_are_told() {
 
 #[tokio::test]
 async fn instant_queries_answer_every_type() {
-    let source = source_of(&[("a", &[(0, 1.0), (30, STALE), (60, 2.0)])]);
+    let source = source_with(&[("a", &[(0, 1.0), (30, STALE), (60, 2.0)])]);
     let answer = async |query: &str| instant(&source, query, 60).await.expect(query).value;
     assert_eq!(answer("1 + time()").await, Value::Scalar(MINUTE, 61.0));
     assert_eq!(answer("2 >bool 1").await, Value::Scalar(MINUTE, 1.0));
@@ -322,7 +322,7 @@ async fn instant_queries_answer_every_type() {
 
 #[tokio::test]
 async fn range_queries_answer_numbers_only() {
-    let source = source_of(&[]);
+    let source = source_with(&[]);
     for (query, name) in [("a[5m]", "range vector"), ("'text'", "string")] {
         let e = range(&source, query, (0, 60, 10)).await.expect_err(query);
         let text = format!(
@@ -336,7 +336,7 @@ async fn range_queries_answer_numbers_only() {
 
 #[tokio::test]
 async fn large_queries_are_cut_short() {
-    let source = source_of(&[("a", &[(0, 1.0)])]);
+    let source = source_with(&[("a", &[(0, 1.0)])]);
     let options = Options { max_samples: 100, ..Options::default() };
     let steps = Steps { start: 0, end: 200 * SECOND, step: SECOND };
     let tenant = Tenant::default();
@@ -354,7 +354,7 @@ async fn sorted_results_stay_sorted_when_their_values_are_scaled() {
         (r#"x{i="b"}"#, &[(60, 3.0)]),
         (r#"x{i="c"}"#, &[(60, 1.0)]),
     ];
-    let source = source_of(&series);
+    let source = source_with(&series);
     for (query, order) in [
         ("sort_desc(x) * 10 > 0", "bac"),
         ("round(topk(2, x))", "ba"),
@@ -373,7 +373,7 @@ async fn sorted_results_stay_sorted_when_their_values_are_scaled() {
 
 #[tokio::test]
 async fn subqueries_with_very_many_steps_are_refused_before_they_take_memory() {
-    let source = source_of(&[("a", &[(0, 1.0)])]);
+    let source = source_with(&[("a", &[(0, 1.0)])]);
     for query in ["count_over_time(vector(1)[100y:1ms])", "max_over_time(a[30d:1ms])"] {
         assert!(error(&source, query).await.contains("exceed the limit"), "{query}");
     }
@@ -381,7 +381,7 @@ async fn subqueries_with_very_many_steps_are_refused_before_they_take_memory() {
 
 #[tokio::test]
 async fn the_side_with_one_series_is_only_checked_where_the_other_has_values() {
-    let source = source_of(&[("a", &[(0, 1.0)])]);
+    let source = source_with(&[("a", &[(0, 1.0)])]);
     let twice = r#"(label_replace(a, "b", "1", "", "") or label_replace(a, "b", "2", "", ""))"#;
     let rows = rows(&source, &format!("nope * on() group_left(b) {twice}"), (0, 10, 10)).await;
     assert!(rows.is_empty(), "{rows:?}");
@@ -393,13 +393,13 @@ async fn the_side_with_one_series_is_only_checked_where_the_other_has_values() {
 async fn the_limit_covers_all_subqueries_of_a_query() {
     let options = Options { max_samples: 3_000, ..Options::default() };
     let engine = Engine::new(options);
-    let source = source_of(&[]);
+    let source = source_with(&[]);
     let tenant = Tenant::default();
     let params = Params::default();
-    let one = "sum_over_time(vector(1)[200s:1s])";
+    let subquery = "sum_over_time(vector(1)[200s:1s])";
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
-    assert!(ask(one).await.is_ok());
-    let e = ask(&[one; 5].join(" + ")).await.expect_err("too many samples");
+    assert!(ask(subquery).await.is_ok());
+    let e = ask(&[subquery; 5].join(" + ")).await.expect_err("too many samples");
     assert!(e.to_string().contains("exceed the limit of 3000"), "{e}");
 }
 
@@ -409,7 +409,7 @@ async fn a_large_allocation_is_checked_before_it_is_made() {
         MemoryCheck::new(|bytes| if bytes > 1 << 20 { Err("no memory".into()) } else { Ok(()) });
     let options = Options { memory, ..Options::default() };
     let engine = Engine::new(options);
-    let source = source_of(&[]);
+    let source = source_with(&[]);
     let tenant = Tenant::default();
     let params = Params::default();
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
@@ -423,7 +423,7 @@ async fn a_repeated_histogram_counts_once_unless_each_repetition_is_returned() {
     let positive = (0..100).map(|index| (index, 1.0)).collect();
     let histogram = NativeHistogram { count: 100.0, positive, ..NativeHistogram::default() };
     let value = SampleValue::from(&histogram);
-    let points = Vec::from_iter((1..=1000).map(|second| (second * SECOND, value.clone())));
+    let points: Vec<_> = (1..=1000).map(|second| (second * SECOND, value.clone())).collect();
     let source = MemorySource::default();
     source.add_series(Series::from_points(labels("h"), &points, &MemoryCheck::default()).unwrap());
     let engine = Engine::new(Options { max_samples: 10_000, ..Options::default() });
@@ -445,7 +445,8 @@ async fn a_query_that_takes_too_long_is_cut_short_at_a_yield() {
     let tenant = Tenant::default();
     let params = Params::default();
     let query = "1 + 1".to_owned() + &" + vector(1)".repeat(400);
-    let answer = Engine::new(options).range(&source_of(&[]), &tenant, &query, steps, &params).await;
+    let answer =
+        Engine::new(options).range(&source_with(&[]), &tenant, &query, steps, &params).await;
     assert_eq!(answer.expect_err("too long").error_type().as_str(), "timeout");
 }
 
@@ -457,11 +458,10 @@ async fn topk_and_bottomk_keep_some_series_of_each_group() {
         (r#"x{g="2",i="c"}"#, &[(50, 5.0), (60, 9.0)]),
         (r#"x{g="2",i="d"}"#, &[(50, 6.0), (60, f64::NAN)]),
     ];
-    let source = source_of(&series);
+    let source = source_with(&series);
     let found = async |query: &str| match instant(&source, query, 60).await.expect(query).value {
         Value::Vector(samples) => {
-            let of = |sample: &tributary_query::Sample| sample.labels.get("i").map(str::to_owned);
-            samples.iter().filter_map(of).collect::<String>()
+            samples.iter().filter_map(|sample| sample.labels.get("i")).collect::<String>()
         }
         other => panic!("{other:?}"),
     };
@@ -478,7 +478,7 @@ async fn topk_and_bottomk_keep_some_series_of_each_group() {
 
 #[tokio::test]
 async fn computed_labels_are_limited_and_count_as_memory() {
-    let source = source_of(&[]);
+    let source = source_with(&[]);
     let first = r#"label_replace(vector(1), "a", "xxxxxxxxxx", "", "")"#.to_owned();
     let join = |inner, _| format!(r#"label_join({inner}, "a", ""{})"#, r#", "a""#.repeat(10));
     let replace =
@@ -499,7 +499,7 @@ async fn computed_labels_are_limited_and_count_as_memory() {
 async fn large_queries_of_two_tenants_take_turns() {
     let options = Options { large_queries: Budget::new(1), ..Options::default() };
     let engine = Engine::new(options);
-    let source = source_of(&[]);
+    let source = source_with(&[]);
     let params = Params::default();
     let ask = async |tenant, query: &str| {
         engine.instant(&source, &Tenant::new(tenant).unwrap(), query, 0, &params).await

@@ -13,7 +13,7 @@ pub(super) struct Deviation {
 }
 
 impl Deviation {
-    /// `is_root`: whether to return the root of the variance.
+    /// Creates the accumulator for `stddev` if `is_root` is true, and for `stdvar` otherwise.
     pub(super) fn new(
         groups: usize,
         width: usize,

@@ -5,17 +5,19 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::fixed_point::FixedPoint;
 
-/// A sum that overflows is divided by two to this power before its mean is taken.
+/// The power of two by which a sum that overflows is divided before its mean is taken.
 const MEAN_SCALE_BITS: i32 = 64;
 
-/// The first byte of an encoded sum says which of its parts follow `high`.
+/// The flag in the first byte of an encoded sum which says that `low` follows `high`.
 const HAS_LOW: u8 = 1;
+/// The flag in the first byte of an encoded sum which says that `rest` follows.
 const HAS_REST: u8 = 2;
 
-/// The exact value is `high + low + rest`. Two floats have 106 bits, which mostly suffice.
+/// A sum of floats without rounding errors. Its exact value is `high + low + rest`. The two floats
+/// have 106 bits, which mostly suffice.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExactSum {
-    /// If it is infinite or NaN, so was a term, and the other parts do not matter.
+    /// The rounded sum. If it is infinite or NaN, so was a term, and the other parts do not matter.
     high: f64,
     /// The rounding errors of `high`.
     low: f64,
@@ -41,7 +43,7 @@ impl ExactSum {
         self.rounded().0
     }
 
-    /// The mean of so many terms. It is finite if they all are.
+    /// Returns the sum divided by `count`, the number of terms. It is finite if all terms are.
     pub(super) fn mean(&self, count: f64) -> f64 {
         let (sum, error) = self.rounded();
         if sum.is_infinite() && self.high.is_finite() {
@@ -133,7 +135,9 @@ mod tests {
 
     fn sum_of(terms: &[f64]) -> ExactSum {
         let mut sum = ExactSum::default();
-        terms.iter().for_each(|term| sum.add(*term));
+        for term in terms {
+            sum.add(*term);
+        }
         sum
     }
 
@@ -180,7 +184,7 @@ mod tests {
         #[test]
         fn sum_is_that_of_integers(terms in vec((any::<i32>(), 0..88u32), 0..40)) {
             let terms = terms.into_iter().map(|(digits, shift)| i128::from(digits) << shift);
-            let floats = Vec::from_iter(terms.clone().map(|term| term as f64));
+            let floats: Vec<_> = terms.clone().map(|term| term as f64).collect();
             prop_assert_eq!(sum_of(&floats).value(), terms.sum::<i128>() as f64);
         }
 
@@ -188,15 +192,17 @@ mod tests {
         fn order_and_partial_sums_change_no_bit(terms in vec(term(), 1..30), part in 1..9usize) {
             let whole = sum_of(&terms);
             let mut merged = ExactSum::default();
-            for some in terms.chunks(part).rev() {
+            for chunk in terms.chunks(part).rev() {
                 let mut w = Writer::new();
-                sum_of(some).encode(&mut w);
+                sum_of(chunk).encode(&mut w);
                 merged.add_encoded(&mut Reader::new(&w.into_bytes())).unwrap();
             }
             prop_assert_eq!(merged.value().to_bits(), whole.value().to_bits());
             let count = terms.len() as f64;
             prop_assert_eq!(merged.mean(count).to_bits(), whole.mean(count).to_bits());
-            terms[1..].iter().for_each(|term| merged.add(-term));
+            for term in &terms[1..] {
+                merged.add(-term);
+            }
             prop_assert_eq!(merged.value(), terms[0]);
         }
     }

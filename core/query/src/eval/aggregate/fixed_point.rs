@@ -3,17 +3,18 @@
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 const DIGIT_BITS: usize = 32;
-/// The unit is the least positive float, which is two to this power.
+/// The power of two that is the unit of the fixed-point number. It is the least positive float.
 const UNIT_EXPONENT: i32 = -1074;
-/// The greatest float has 2,098 bits in that unit.
+/// The number of digits, enough for the greatest float, which has 2,098 bits in fixed point.
 const DIGITS: usize = 66;
-/// The carries of the highest digit need two more.
+/// The number of digits after carrying. The carries of the highest digit need two more.
 const CARRIED_DIGITS: usize = DIGITS + 2;
 const FRACTION_BITS: u32 = 52;
 const EXPONENT_BIAS: i32 = 1023;
 
-/// The digits, beginning with the lowest. Each can hold the carries of two billion terms, which
-/// are passed on only when the number is read.
+/// A fixed-point number that holds any sum of floats exactly, as digits that begin with the lowest.
+/// Each digit can hold the carries of two billion terms, which are passed on only when the number
+/// is read.
 #[derive(Clone, Debug)]
 pub(super) struct FixedPoint([i64; DIGITS]);
 
@@ -24,7 +25,7 @@ impl Default for FixedPoint {
 }
 
 impl FixedPoint {
-    /// The term must be finite.
+    /// Adds a term, which must be finite.
     pub(super) fn add(&mut self, term: f64) {
         let bits = term.abs().to_bits();
         let exponent = (bits >> FRACTION_BITS) as usize;
@@ -59,7 +60,9 @@ impl FixedPoint {
     }
 
     pub(super) fn encode(&self, w: &mut Writer) {
-        self.0.iter().for_each(|digit| w.signed(*digit));
+        for digit in self.0 {
+            w.signed(digit);
+        }
     }
 
     pub(super) fn add_encoded(&mut self, r: &mut Reader<'_>) -> Result<(), DecodeError> {

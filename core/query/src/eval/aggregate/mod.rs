@@ -31,7 +31,7 @@ trait Accumulator: Send {
 pub(crate) struct Aggregate {
     input: Frame,
     /// The group of each input row.
-    group_of: Vec<usize>,
+    row_groups: Vec<usize>,
     /// The labels of each group.
     labels: Vec<Labels>,
     accumulator: Box<dyn Accumulator>,
@@ -48,7 +48,7 @@ impl Aggregate {
         })
     }
 
-    /// `stdvar`, or its root, `stddev`.
+    /// Creates the operator for `stddev` if `is_root` is true, and for `stdvar` otherwise.
     pub(crate) fn deviation(
         input: Frame,
         grouping: &Grouping,
@@ -68,17 +68,17 @@ impl Aggregate {
         let rule = KeyOf::from(grouping);
         let mut known = HashMap::new();
         let mut labels = Vec::new();
-        let mut group_of = Vec::with_capacity(input.rows());
+        let mut row_groups = Vec::with_capacity(input.rows());
         for row in &input.labels {
             let key = rule.key(row);
             let group = *known.entry(key).or_insert_with_key(|key| {
                 labels.push(Labels::from_pairs(key.iter().copied()));
                 labels.len() - 1
             });
-            group_of.push(group);
+            row_groups.push(group);
         }
         let accumulator = accumulator(labels.len(), input.columns.width())?;
-        Ok(Aggregate { input, group_of, labels, accumulator })
+        Ok(Aggregate { input, row_groups, labels, accumulator })
     }
 }
 
@@ -89,7 +89,7 @@ impl Operator for Aggregate {
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let (values, present) = self.input.columns.row(unit);
-        self.accumulator.add(self.group_of[unit], values, present);
+        self.accumulator.add(self.row_groups[unit], values, present);
         Ok(values.len())
     }
 
@@ -98,7 +98,7 @@ impl Operator for Aggregate {
     }
 }
 
-/// The accumulator of all aggregations but the deviations.
+/// The accumulator of `sum`, `avg`, `min`, `max` and `count`, with one row for each group.
 struct Rows {
     rows: Vec<AggregateRow>,
     out: Columns,

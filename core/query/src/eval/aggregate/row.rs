@@ -12,7 +12,7 @@ use crate::source::AggregateOp;
 /// The aggregate of some series at each evaluation time, to which more can be added.
 #[derive(Clone, Debug)]
 pub(crate) struct AggregateRow {
-    /// The number of series that have a value.
+    /// For each step, the number of series that have a value.
     counts: Box<[u32]>,
     cells: Cells,
 }
@@ -20,7 +20,8 @@ pub(crate) struct AggregateRow {
 #[derive(Clone, Debug)]
 enum Cells {
     Count,
-    /// The best values so far, and how a better one compares with them. Any number replaces NaN.
+    /// The minimum or maximum so far at each step, and how a value that replaces it compares with
+    /// it (`Less` for `min`). Any number replaces NaN.
     Extremes(Box<[f64]>, Ordering),
     Sums {
         sums: Box<[ExactSum]>,
@@ -61,13 +62,20 @@ impl AggregateRow {
         match &mut self.cells {
             Cells::Count => {}
             Cells::Extremes(best, better) => {
-                values.for_each(|(step, value)| keep_better(&mut best[step], *value, *better));
+                for (step, value) in values {
+                    keep_better(&mut best[step], *value, *better);
+                }
             }
-            Cells::Sums { sums, .. } => values.for_each(|(step, value)| sums[step].add(*value)),
+            Cells::Sums { sums, .. } => {
+                for (step, value) in values {
+                    sums[step].add(*value);
+                }
+            }
         }
     }
 
-    /// Writes the results.
+    /// Writes the aggregate of each step to `values`, and marks the steps that have one in
+    /// `present`.
     pub(crate) fn finish(&self, values: &mut [f64], present: &mut [bool]) {
         for (step, count) in self.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
             present[step] = true;
@@ -118,6 +126,7 @@ impl AggregateRow {
     }
 }
 
+/// Replaces `best` by `value` if `best` is NaN, or if `value` compares with it as `better` says.
 /// Negative zero counts as less than zero, so that it does not matter which of them comes first.
 #[inline]
 fn keep_better(best: &mut f64, value: f64, better: Ordering) {
@@ -132,7 +141,9 @@ mod tests {
 
     fn row(op: AggregateOp, values: &[f64]) -> AggregateRow {
         let mut row = AggregateRow::new(op, 2);
-        values.iter().for_each(|value| row.add(&[99.0, *value], &[false, true]));
+        for value in values {
+            row.add(&[99.0, *value], &[false, true]);
+        }
         row
     }
 

@@ -62,7 +62,8 @@ impl ManyToOne {
         })
     }
 
-    /// Adds the results of two series, unless they have no values at the same time.
+    /// Applies the operation to one row of each side, and adds the result as a new row. It adds
+    /// nothing if the rows never have values at the same time.
     fn pair(&mut self, many: usize, one: usize) -> Result<(), Error> {
         let (_, many_present) = self.many.columns.row(many);
         let (_, one_present) = self.one.columns.row(one);
@@ -94,7 +95,8 @@ impl ManyToOne {
         Ok(())
     }
 
-    /// Several series of the side with one must not have values at the same time.
+    /// Returns an error if several series of a match group's "one" side have values at the same
+    /// time.
     fn check(&self, group: &MatchGroup) -> Result<(), Error> {
         let steps = self.many_has_value.iter().enumerate();
         for step in steps.filter(|(_, has_value)| **has_value).map(|(step, _)| step) {
@@ -131,7 +133,6 @@ impl Operator for ManyToOne {
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
         self.op.finish(notes);
         let merged = self.out.merge_equal_rows();
-        let ambiguous = |_| Error::Ambiguous;
-        Ok(Operand::Vector(merged.map_err(ambiguous)?))
+        Ok(Operand::Vector(merged.map_err(|_| Error::Ambiguous)?))
     }
 }

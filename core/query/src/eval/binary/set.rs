@@ -32,25 +32,26 @@ impl Operator for Set {
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let MatchGroup { left, right } = &self.groups[unit];
         let cells = (left.len() + right.len()) * self.has_match.len();
-        // The deciding side with its rows, the side that is filtered with its rows, and whether its
-        // values need a match.
-        let (deciding, rows, cut, cut_rows, keep_matched) = match self.op {
-            SetOp::And => (&self.right, right, &mut self.left, left, true),
-            SetOp::Unless => (&self.right, right, &mut self.left, left, false),
-            SetOp::Or => (&self.left, left, &mut self.right, right, false),
+        // The values of the deciding side determine which values of the filtered side are kept.
+        let (deciding, filtered) = match self.op {
+            SetOp::And | SetOp::Unless => ((&self.right, right), (&mut self.left, left)),
+            SetOp::Or => ((&self.left, left), (&mut self.right, right)),
         };
+        let (deciding, deciding_rows) = deciding;
+        let (filtered, filtered_rows) = filtered;
+        let keep_matched = self.op == SetOp::And;
         self.has_match.fill(false);
-        for &row in rows {
+        for &row in deciding_rows {
             let (_, present) = deciding.columns.row(row);
-            self.has_match
-                .iter_mut()
-                .zip(present)
-                .for_each(|(has_match, present)| *has_match |= present);
+            for (has_match, present) in self.has_match.iter_mut().zip(present) {
+                *has_match |= present;
+            }
         }
-        for &row in cut_rows {
-            let (_, present) = cut.columns.row_mut(row);
-            let cells = present.iter_mut().zip(&self.has_match);
-            cells.for_each(|(present, &has_match)| *present &= has_match == keep_matched);
+        for &row in filtered_rows {
+            let (_, present) = filtered.columns.row_mut(row);
+            for (present, &has_match) in present.iter_mut().zip(&self.has_match) {
+                *present &= has_match == keep_matched;
+            }
         }
         Ok(cells)
     }

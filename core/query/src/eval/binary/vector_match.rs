@@ -30,7 +30,8 @@ pub(crate) struct VectorMatch {
 
 struct Failure {
     step: usize,
-    /// Prometheus checks the right side first.
+    /// True if the error is on the left side. At the same step, Prometheus reports an error on the
+    /// right side first.
     on_the_left: bool,
     row: usize,
     error: Error,
@@ -46,7 +47,8 @@ impl VectorMatch {
         VectorMatch { left, right, matching, op, groups, left_has_value, failure: None }
     }
 
-    /// The common case: exactly one row on each side.
+    /// Applies the operation to two rows of floats, in the common case that a match group has
+    /// exactly one row on each side.
     fn one_to_one(&mut self, left: usize, right: usize) {
         let (values, present) = self.left.columns.row_mut(left);
         let (others, others_present) = self.right.columns.row(right);
@@ -64,16 +66,16 @@ impl VectorMatch {
         for step in 0..self.left.columns.width() {
             let right = &self.right.columns;
             let mut candidates = group.right.iter().filter(|&&row| right.cell(row, step).is_some());
-            let one = candidates.next();
-            if let (Some(&one), Some(&other)) = (one, candidates.next()) {
+            let first = candidates.next();
+            if let (Some(&first), Some(&other)) = (first, candidates.next()) {
                 if !self.left_has_value[step] {
                     continue;
                 }
-                let error = self.many_to_many(one, other);
+                let error = self.many_to_many(first, other);
                 self.fail(Failure { step, on_the_left: false, row: other, error });
                 return Ok(());
             }
-            let other = one.and_then(|&row| right.float_or_histogram(row, step));
+            let other = first.and_then(|&row| right.float_or_histogram(row, step));
             let mut matched = false;
             for &row in &group.left {
                 let result = match (self.left.columns.float_or_histogram(row, step), &other) {
@@ -91,9 +93,9 @@ impl VectorMatch {
         Ok(())
     }
 
-    fn many_to_many(&self, one: usize, other: usize) -> Error {
+    fn many_to_many(&self, first: usize, other: usize) -> Error {
         let labels = &self.right.labels;
-        duplicates(&self.matching, "right", &labels[one], &labels[other])
+        duplicates(&self.matching, "right", &labels[first], &labels[other])
     }
 
     fn fail(&mut self, failure: Failure) {
@@ -112,15 +114,15 @@ pub(crate) fn duplicates(
     second: &Labels,
 ) -> Error {
     Error::ManyToMany {
-        group: written(KeyOf::from(matching).key(second)),
+        group: format_labels(KeyOf::from(matching).key(second)),
         side,
-        one: written(second.iter()),
-        other: written(first.iter()),
+        one: format_labels(second.iter()),
+        other: format_labels(first.iter()),
     }
 }
 
 /// Formats labels as in Prometheus's error messages.
-fn written<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+fn format_labels<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let pairs = labels.into_iter().map(|(name, value)| format!("{name}={value:?}"));
     format!("{{{}}}", pairs.collect::<Vec<_>>().join(", "))
 }
@@ -137,7 +139,9 @@ impl Operator for VectorMatch {
         match (group.left.as_slice(), group.right.as_slice()) {
             (&[left], &[right]) if is_plain => self.one_to_one(left, right),
             (_, &[]) => {
-                group.left.iter().for_each(|&row| self.left.columns.row_mut(row).1.fill(false));
+                for &row in &group.left {
+                    self.left.columns.row_mut(row).1.fill(false);
+                }
             }
             ([], [_]) => {}
             _ => self.step_by_step(&group)?,

@@ -47,19 +47,25 @@ impl Operator for WithScalar {
         let cells = values.iter_mut().zip(present).zip(&self.scalar);
         match self.op.elementwise {
             Elementwise::Undefined => {}
-            Elementwise::Compute(f) => cells.for_each(|((value, _), &scalar)| {
-                let (left, right) = sides(*value, scalar);
-                *value = f(left, right);
-            }),
+            Elementwise::Compute(f) => {
+                for ((value, _), &scalar) in cells {
+                    let (left, right) = sides(*value, scalar);
+                    *value = f(left, right);
+                }
+            }
             // A filter returns the vector's value, on whichever side it is.
-            Elementwise::Filter(holds) => cells.for_each(|((value, present), &scalar)| {
-                let (left, right) = sides(*value, scalar);
-                *present &= holds(left, right);
-            }),
-            Elementwise::Test(holds) => cells.for_each(|((value, _), &scalar)| {
-                let (left, right) = sides(*value, scalar);
-                *value = truth(holds(left, right));
-            }),
+            Elementwise::Filter(holds) => {
+                for ((value, present), &scalar) in cells {
+                    let (left, right) = sides(*value, scalar);
+                    *present &= holds(left, right);
+                }
+            }
+            Elementwise::Test(holds) => {
+                for ((value, _), &scalar) in cells {
+                    let (left, right) = sides(*value, scalar);
+                    *value = truth(holds(left, right));
+                }
+            }
         }
         Ok(values.len())
     }

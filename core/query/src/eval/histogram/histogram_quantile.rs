@@ -37,9 +37,9 @@ pub(crate) enum HistogramFunction {
 struct Histogram {
     /// The labels of its buckets, without `le`.
     labels: Labels,
-    /// Upper bounds with their rows, ascending.
+    /// The upper bound of each classic bucket, ascending, with the index of its input row.
     rows: Vec<(f64, usize)>,
-    /// The row with these labels, if it has native histograms.
+    /// The index of the input row that has exactly these labels, if that row has native histograms.
     native: Option<usize>,
 }
 
@@ -64,7 +64,8 @@ impl HistogramQuantile {
             let written = labels.get(BOUND).unwrap_or_default();
             let is_native = |step: usize| columns.histogram(row, step).is_some();
             let has_natives = !columns.natives().is_empty() && (0..columns.width()).any(is_native);
-            let native = has_natives.then(|| histogram_of(labels.iter().collect()));
+            let native =
+                if has_natives { Some(histogram_of(labels.iter().collect())) } else { None };
             if let Ok(bound) = written.parse::<f64>() {
                 let histogram =
                     histogram_of(labels.iter().filter(|(name, _)| *name != BOUND).collect());
@@ -74,12 +75,14 @@ impl HistogramQuantile {
             {
                 not_buckets.insert(written.to_owned());
             }
-            native.inspect(|histogram| histograms[*histogram].native = Some(row));
+            if let Some(histogram) = native {
+                histograms[histogram].native = Some(row);
+            }
         }
         for histogram in &mut histograms {
             histogram.rows.sort_by(|a, b| a.0.total_cmp(&b.0));
         }
-        Self::of(function, buckets.columns, histograms, not_buckets, meter)
+        Self::from_parts(function, buckets.columns, histograms, not_buckets, meter)
     }
 
     pub(crate) fn from_histograms(
@@ -95,15 +98,19 @@ impl HistogramQuantile {
             .filter_map(|(row, le)| Some((le.parse().ok()?, row)))
             .collect();
         rows.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let histogram = |(index, labels)| {
-            let of_histogram = |&(bound, row): &(f64, usize)| (bound, index * buckets + row);
-            Histogram { labels, rows: rows.iter().map(of_histogram).collect(), native: None }
-        };
-        let histograms = labels.into_iter().enumerate().map(histogram).collect();
-        Self::of(function, columns, histograms, BTreeSet::new(), meter)
+        let histograms = labels
+            .into_iter()
+            .enumerate()
+            .map(|(index, labels)| {
+                let rows =
+                    rows.iter().map(|&(bound, row)| (bound, index * buckets + row)).collect();
+                Histogram { labels, rows, native: None }
+            })
+            .collect();
+        Self::from_parts(function, columns, histograms, BTreeSet::new(), meter)
     }
 
-    fn of(
+    fn from_parts(
         function: HistogramFunction,
         buckets: Columns,
         histograms: Vec<Histogram>,
@@ -137,17 +144,19 @@ impl Operator for HistogramQuantile {
         let (values, present) = self.out.row_mut(unit);
         for step in 0..values.len() {
             self.current_buckets.clear();
-            self.current_buckets.extend(rows.iter().filter_map(|&(upper, row)| {
-                let count =
-                    columns.cell(row, step).filter(|_| columns.histogram(row, step).is_none())?;
-                Some(Bucket { upper, count })
-            }));
+            for &(upper, row) in rows {
+                if let Some(count) = columns.cell(row, step)
+                    && columns.histogram(row, step).is_none()
+                {
+                    self.current_buckets.push(Bucket { upper, count });
+                }
+            }
             if let Some(histogram) = native.and_then(|row| columns.histogram(row, step)) {
                 if !self.current_buckets.is_empty() {
                     self.notes.mixed_classic_and_native(metric);
                     continue;
                 }
-                let (name, (value, of_nan)) = match &self.function {
+                let (name, (value, nan_consequence)) = match &self.function {
                     HistogramFunction::Quantile(quantiles) => {
                         ("histogram_quantile", estimates::quantile(quantiles[step], histogram))
                     }
@@ -156,8 +165,9 @@ impl Operator for HistogramQuantile {
                         estimates::fraction(lower[step], upper[step], histogram),
                     ),
                 };
-                of_nan
-                    .inspect(|consequence| self.notes.nan_observations(name, consequence, metric));
+                if let Some(consequence) = nan_consequence {
+                    self.notes.nan_observations(name, consequence, metric);
+                }
                 values[step] = value;
                 present[step] = true;
                 work += points_of(histogram);
@@ -182,11 +192,12 @@ impl Operator for HistogramQuantile {
 
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
         if let HistogramFunction::Quantile(quantiles) = &self.function {
-            let invalid = |q: &&f64| !(0.0..=1.0).contains(*q);
-            quantiles.iter().filter(invalid).for_each(|&q| notes.invalid_quantile(q));
+            notes.check_quantiles(quantiles);
         }
         notes.merge(self.notes);
-        self.not_buckets.iter().for_each(|bound| notes.bad_bucket_label(bound));
+        for bound in &self.not_buckets {
+            notes.bad_bucket_label(bound);
+        }
         if self.forced_monotonic {
             notes.forced_monotonicity();
         }

@@ -26,14 +26,14 @@ impl Histograms {
     pub(crate) fn into_frame(self, meter: &Meter) -> Result<Frame, Error> {
         let Histograms { labels, bounds, columns } = self;
         meter.take(labels.len() * bounds.len() * SAMPLES_OF_LABELS)?;
-        let with_bound = |labels: &Labels, bound: &String| {
-            let mut labels = labels.clone();
-            labels.set(BOUND, bound.as_str());
-            labels
-        };
-        let of_buckets = |labels: &Labels| {
-            bounds.iter().map(|bound| with_bound(labels, bound)).collect::<Vec<_>>()
-        };
-        Ok(Frame { labels: labels.iter().flat_map(of_buckets).collect(), columns })
+        let mut bucket_labels = Vec::with_capacity(labels.len() * bounds.len());
+        for histogram_labels in &labels {
+            for bound in &bounds {
+                let mut labels = histogram_labels.clone();
+                labels.set(BOUND, bound.as_str());
+                bucket_labels.push(labels);
+            }
+        }
+        Ok(Frame { labels: bucket_labels, columns })
     }
 }

@@ -16,10 +16,10 @@ pub(crate) struct CellOperation {
     op: BinaryOp,
     meter: Meter,
     notes: Annotations,
-    /// The pairs of types for which it had no result, by whether the left and the right one is a
-    /// histogram.
+    /// The pairs of operand types for which the operator had no result. The indexes are those of
+    /// the left and the right type: 0 for a float, 1 for a histogram.
     undefined: [[bool; 2]; 2],
-    /// The size of the histograms that it has read since this was last taken.
+    /// The size, in floats, of the histograms that were read since the last call of `take_work`.
     work: usize,
 }
 
@@ -35,12 +35,14 @@ impl CellOperation {
         }
     }
 
-    /// Whether [`Self::elementwise`] is all that these cells need.
+    /// True if the operation on these cells needs only [`Self::elementwise`]: they have no native
+    /// histograms, and the operator is not a trim.
     pub(crate) fn is_plain_for(&self, columns: &Columns) -> bool {
         columns.natives().is_empty() && !matches!(self.op, BinaryOp::Trim(_))
     }
 
-    /// A comparison that holds returns the left value, or the right one if `keeps_right`.
+    /// Applies the operator to two cells, and returns `None` if there is no result. A comparison
+    /// that holds returns the left value, or the right one if `keeps_right`.
     #[inline]
     pub(crate) fn apply(
         &mut self,
@@ -106,11 +108,11 @@ impl CellOperation {
                 sum
             }
             (
-                Histogram(one),
+                Histogram(first),
                 BinaryOp::Comparison(op @ (Comparison::Equal | Comparison::NotEqual)),
-                Histogram(other),
+                Histogram(second),
             ) => {
-                let holds = one.has_same_values(other) == (op == Comparison::Equal);
+                let holds = first.has_same_values(second) == (op == Comparison::Equal);
                 let is_test = matches!(self.elementwise, Elementwise::Test(_));
                 return Ok(if is_test {
                     Some(Float(truth(holds)))

@@ -5,13 +5,13 @@
 
 use tributary_model::{HistogramBucket, NativeHistogram, compensated_add};
 
-/// An estimate, and what follows for it if some observations were NaN. These are in the count, and
-/// in no bucket.
+/// An estimated value and, if some observations were NaN, the text for an annotation that says how
+/// they affect it. Such observations are in the histogram's count, but in no bucket.
 pub(crate) type Estimate = (f64, Option<&'static str>);
 
 pub(crate) fn quantile(q: f64, histogram: &NativeHistogram) -> Estimate {
-    let NativeHistogram { count: all, sum, .. } = *histogram;
-    if !(0.0..=1.0).contains(&q) || all == 0.0 {
+    let NativeHistogram { count: total, sum, .. } = *histogram;
+    if !(0.0..=1.0).contains(&q) || total == 0.0 {
         return (
             if q < 0.0 {
                 f64::NEG_INFINITY
@@ -25,7 +25,7 @@ pub(crate) fn quantile(q: f64, histogram: &NativeHistogram) -> Estimate {
     }
     // The search begins at the nearer end, unless the NaN observations make the upper one unknown.
     let from_below = q < 0.5 || sum.is_nan();
-    let rank = if from_below { q } else { 1.0 - q } * all;
+    let rank = if from_below { q } else { 1.0 - q } * total;
     let mut passed = 0.0;
     let mut buckets = histogram.buckets();
     let mut bucket = HistogramBucket { lower: 0.0, upper: 0.0, count: 0.0 };
@@ -43,7 +43,7 @@ pub(crate) fn quantile(q: f64, histogram: &NativeHistogram) -> Estimate {
     } else if bucket.lower.is_infinite() || bucket.upper.is_infinite() {
         return (if bucket.lower.is_infinite() { bucket.upper } else { bucket.lower }, None);
     }
-    let passed = passed.min(all);
+    let passed = passed.min(total);
     if passed < rank {
         return if sum.is_nan() { (f64::NAN, Some("result is NaN")) } else { (bucket.upper, None) };
     }
@@ -56,7 +56,7 @@ pub(crate) fn quantile(q: f64, histogram: &NativeHistogram) -> Estimate {
         let [from, to] = [lower, upper].map(|bound| bound.abs().log2());
         (from + (to - from) * share).exp2().copysign(lower)
     };
-    (value, (without_nan(histogram) < all).then_some("result is skewed higher"))
+    (value, (without_nan(histogram) < total).then_some("result is skewed higher"))
 }
 
 /// The share of the observations between two values.
@@ -67,33 +67,36 @@ pub(crate) fn fraction(lower: f64, upper: f64, histogram: &NativeHistogram) -> E
     if lower >= upper {
         return (0.0, None);
     }
-    let all = without_nan(histogram);
+    let total = without_nan(histogram);
     let rank = |value: f64| {
         let mut below = 0.0;
         for bucket in histogram.buckets().map(|bucket| narrowed(bucket, histogram)) {
             if value <= bucket.lower {
-                return all.min(below);
+                return total.min(below);
             }
             if value < bucket.upper {
-                return all.min(below + bucket.count * share_below(value, bucket, histogram));
+                return total.min(below + bucket.count * share_below(value, bucket, histogram));
             }
             below += bucket.count;
         }
-        all
+        total
     };
     (
         (rank(upper) - rank(lower)) / histogram.count,
-        (all < histogram.count).then_some("which are excluded from all fractions"),
+        (total < histogram.count).then_some("which are excluded from all fractions"),
     )
 }
 
-/// All observations of a bucket are taken to be at its middle.
+/// Estimates the variance of a histogram's observations. All observations of a bucket are taken to
+/// be at its middle.
 pub(crate) fn variance(histogram: &NativeHistogram) -> f64 {
     let mean = histogram.sum / histogram.count;
-    let (squares, rest) = histogram.buckets().fold((0.0, 0.0), |(sum, rest), bucket| {
+    let mut squares = 0.0;
+    let mut rest = 0.0;
+    for bucket in histogram.buckets() {
         let distance = middle(bucket, is_linear(bucket, histogram)) - mean;
-        compensated_add(bucket.count * distance * distance, sum, rest)
-    });
+        (squares, rest) = compensated_add(bucket.count * distance * distance, squares, rest);
+    }
     (squares + rest) / histogram.count
 }
 
@@ -121,8 +124,8 @@ pub(super) fn is_linear(bucket: HistogramBucket, histogram: &NativeHistogram) ->
     histogram.has_custom_bounds() || (bucket.lower <= 0.0 && bucket.upper >= 0.0)
 }
 
-/// If all other observations are on one side of zero, those of the bucket around zero are taken to
-/// be there too.
+/// Narrows the bucket around zero to its positive or negative half, if all other observations of
+/// the histogram are on that side of zero. Any other bucket is returned unchanged.
 pub(super) fn narrowed(
     mut bucket: HistogramBucket,
     histogram: &NativeHistogram,

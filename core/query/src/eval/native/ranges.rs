@@ -22,7 +22,7 @@ pub(crate) struct NativeRanges {
     series: Arc<[Samples]>,
     ranges: SelectorRanges,
     function: RangeFunction,
-    /// The number that the function takes, for each evaluation time.
+    /// The scalar argument of the function at each evaluation time, if it takes one.
     scalars: Option<Vec<f64>>,
     current: CellSeries,
     out: Columns,
@@ -105,13 +105,15 @@ impl NativeRanges {
         };
         let (times, values): (Vec<_>, Vec<_>) =
             (window.from..window.until).filter_map(float).unzip();
-        values.first()?;
+        if values.is_empty() {
+            return None;
+        }
         if values.len() < window.until - window.from {
             self.notes.ignored_histograms_in_range(metric);
         }
         if self.function.is_extrapolated() {
             let coverage =
-                RangeCoverage::of(SampleRange { from: 0, until: values.len(), ..window }, &times);
+                RangeCoverage::new(SampleRange { from: 0, until: values.len(), ..window }, &times);
             let mut value = [0.0];
             let mut is_present = [false];
             Extrapolation::new(self.function, self.ranges.length).fill(
@@ -131,11 +133,13 @@ impl NativeRanges {
         let series = &self.current;
         let function = self.function;
         let samples = window.from..window.until;
-        let histograms =
-            Vec::from_iter(series.cells[samples.clone()].iter().filter_map(|cell| match cell {
+        let histograms: Vec<_> = series.cells[samples.clone()]
+            .iter()
+            .filter_map(|cell| match cell {
                 Cell::Histogram(histogram) => Some(&**histogram),
                 Cell::Float(_) => None,
-            }));
+            })
+            .collect();
         if histograms.is_empty() {
             return Ok(self.compute_floats(window, step).map(Cell::Float));
         }
@@ -143,9 +147,9 @@ impl NativeRanges {
             self.notes.mixed_floats_and_histograms(Some(&series.metric));
             return Ok(None);
         }
-        let sampled = (series.times[window.from], series.times[window.until - 1]);
-        let Some(coverage) = Coverage::of(sampled, samples.len(), (window.start, window.end))
-        else {
+        let first_time = series.times[window.from];
+        let last_time = series.times[window.until - 1];
+        let Some(coverage) = Coverage::new(first_time, last_time, samples.len(), window) else {
             return Ok(None);
         };
         let is_counter = function.expects_counter() || function == RangeFunction::InstantRate;
@@ -154,7 +158,7 @@ impl NativeRanges {
             return Ok(None);
         };
         let factor = match function {
-            RangeFunction::InstantRate => 1000.0 / (sampled.1 - sampled.0) as f64,
+            RangeFunction::InstantRate => 1000.0 / (last_time - first_time) as f64,
             RangeFunction::InstantDelta => 1.0,
             RangeFunction::Delta => coverage.gauge_factor(),
             RangeFunction::Rate => {
@@ -172,11 +176,13 @@ impl NativeRanges {
 }
 
 impl CellSeries {
-    fn of(series: &Samples) -> Self {
+    fn new(series: &Samples) -> Self {
         let Samples { labels, times, values, natives, .. } = series.without_stale_markers();
-        let cells = Vec::from_iter(
-            values.iter().enumerate().map(|(at, value)| Cell::of(*value, natives.get(at))),
-        );
+        let cells: Vec<_> = values
+            .iter()
+            .enumerate()
+            .map(|(at, value)| Cell::new(*value, natives.get(at)))
+            .collect();
         let resets = cells.windows(2).map(|pair| match pair {
             [Cell::Float(before), Cell::Float(value)] => value < before,
             [Cell::Histogram(before), Cell::Histogram(histogram)] => {
@@ -212,9 +218,10 @@ impl CellSeries {
         let is_lost = |at: &usize| is_counter && self.is_reset[samples.start + at + 1];
         // The first sample cancels out if a reset follows it, so its buckets need not fit the
         // others.
-        let mut terms = Vec::from_iter(
-            [(last, 1.0)].into_iter().chain((!is_lost(&0)).then_some((first, -1.0))),
-        );
+        let mut terms = vec![(last, 1.0)];
+        if !is_lost(&0) {
+            terms.push((first, -1.0));
+        }
         terms.extend((1..histograms.len() - 1).filter(is_lost).map(|at| (histograms[at], 1.0)));
         let difference = NativeHistogram::weighted_sum(&terms)
             .inspect_err(|_| notes.mixed_schemas(Some(&self.metric)))
@@ -244,7 +251,7 @@ impl Operator for NativeRanges {
         let step = unit % self.out.width();
         let mut work = 1;
         if step == 0 {
-            self.current = CellSeries::of(&self.series[row]);
+            self.current = CellSeries::new(&self.series[row]);
             work += self.current.cells.iter().map(Cell::size).sum::<usize>();
         }
         let window = self
@@ -262,12 +269,10 @@ impl Operator for NativeRanges {
 
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
         notes.merge(self.notes);
-        if self.function == RangeFunction::Quantile {
-            self.scalars
-                .iter()
-                .flatten()
-                .filter(|q| !(0.0..=1.0).contains(*q))
-                .for_each(|q| notes.invalid_quantile(*q));
+        if self.function == RangeFunction::Quantile
+            && let Some(quantiles) = &self.scalars
+        {
+            notes.check_quantiles(quantiles);
         }
         let frame = Frame {
             labels: self.series.iter().map(|series| series.labels.clone()).collect(),

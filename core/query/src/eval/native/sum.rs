@@ -50,8 +50,8 @@ impl Operator for NativeSum {
         let group = unit / self.out.width();
         let step = unit % self.out.width();
         let rows = &self.groups[group].1;
-        let cells =
-            Vec::from_iter(rows.iter().filter_map(|row| self.input.float_or_histogram(*row, step)));
+        let cells: Vec<_> =
+            rows.iter().filter_map(|row| self.input.float_or_histogram(*row, step)).collect();
         let sum = add_cells(&cells, self.is_mean, None, &self.meter, &mut self.notes)?;
         self.out.set(group, step, sum);
         Ok(rows.len() + cells.iter().map(Cell::size).sum::<usize>())
@@ -98,7 +98,9 @@ pub(super) fn add_cells(
     // Scaling by a power of two rounds nothing, and keeps the sum from overflowing where the mean
     // does not.
     let scale = if is_mean { (cells.len().next_power_of_two() as f64).recip() } else { 1.0 };
-    terms.iter_mut().for_each(|(_, factor)| *factor *= scale);
+    for (_, factor) in &mut terms {
+        *factor *= scale;
+    }
     let Ok(sum) = NativeHistogram::weighted_sum(&terms) else {
         notes.mixed_schemas(metric);
         return Ok(None);

@@ -6,12 +6,13 @@ use tributary_model::{HistogramBucket, NativeHistogram};
 use super::estimates::{is_linear, middle, narrowed, share_below};
 use crate::plan::KeptSide;
 
-/// If observations are removed, the sum is estimated from the buckets that are left.
+/// Returns a histogram with only the observations on one side of `bound`. If any are removed, the
+/// sum is estimated from the buckets that are left.
 pub(super) fn trim(histogram: &NativeHistogram, kept: KeptSide, bound: f64) -> NativeHistogram {
     let mut trimmed = histogram.clone();
     let mut has_changed = false;
-    let NativeHistogram { negative, zero_count, positive, count: all, sum, .. } = &mut trimmed;
-    *all = 0.0;
+    let NativeHistogram { negative, zero_count, positive, count: total, sum, .. } = &mut trimmed;
+    *total = 0.0;
     *sum = 0.0;
     let zero = (*zero_count != 0.0).then_some(zero_count);
     let counts = negative
@@ -21,10 +22,10 @@ pub(super) fn trim(histogram: &NativeHistogram, kept: KeptSide, bound: f64) -> N
         .chain(zero)
         .chain(positive.iter_mut().map(|(_, count)| count));
     for (bucket, count) in histogram.buckets().zip(counts) {
-        let (share, typical) = kept_of(bucket, histogram, kept, bound);
+        let (share, typical) = kept_part(bucket, histogram, kept, bound);
         has_changed |= share != 1.0;
         *count *= share;
-        *all += *count;
+        *total += *count;
         *sum += if share == 0.0 { 0.0 } else { *count * typical };
     }
     trimmed.remove_empty_buckets();
@@ -32,7 +33,7 @@ pub(super) fn trim(histogram: &NativeHistogram, kept: KeptSide, bound: f64) -> N
 }
 
 /// The share of a bucket's observations that is kept, and the value that stands for them.
-fn kept_of(
+fn kept_part(
     mut bucket: HistogramBucket,
     histogram: &NativeHistogram,
     kept: KeptSide,

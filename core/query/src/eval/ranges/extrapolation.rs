@@ -23,30 +23,32 @@ pub(crate) struct Coverage {
 }
 
 impl Coverage {
-    /// `samples` are the times of the first and the last of `count` samples in the range
-    /// `start..=end`. `None` if there are fewer than two.
-    pub(crate) fn of(
-        samples: (TimeMs, TimeMs),
+    /// Computes how much of the time range of `window` is covered by `count` samples, of which the
+    /// first is at `first` and the last at `last`. Returns `None` if there are fewer than two.
+    pub(crate) fn new(
+        first: TimeMs,
+        last: TimeMs,
         count: usize,
-        (start, end): (TimeMs, TimeMs),
+        window: SampleRange,
     ) -> Option<Self> {
         if count < 2 {
             return None;
         }
         let seconds = |millis: i64| millis as f64 / 1_000.0;
-        let sampled = seconds(samples.1 - samples.0);
+        let sampled = seconds(last - first);
         let average = sampled / (count - 1) as f64;
         let extrapolated = |distance: f64| {
             if distance >= average * NEAR { average / 2.0 } else { distance }
         };
         Some(Coverage {
             sampled,
-            to_start: extrapolated(seconds(samples.0 - start)),
-            to_end: extrapolated(seconds(end - samples.1)),
+            to_start: extrapolated(seconds(first - window.start)),
+            to_end: extrapolated(seconds(window.end - last)),
         })
     }
 
-    /// By what the change of a counter is multiplied. `first` is its value at the first sample.
+    /// Returns the factor that extrapolates the change of a counter to the whole range. `first` is
+    /// the counter's value at the first sample.
     pub(crate) fn counter_factor(&self, change: f64, first: f64) -> f64 {
         let mut to_start = self.to_start;
         if change > 0.0 && first >= 0.0 {
@@ -72,18 +74,18 @@ pub(crate) struct RangeCoverage {
 }
 
 impl RangeCoverage {
-    /// `None` if the range has fewer than two samples.
-    pub(crate) fn of(window: SampleRange, times: &[TimeMs]) -> Option<Self> {
+    /// Computes the coverage of a range in a series with these timestamps. Returns `None` if the
+    /// range has fewer than two samples.
+    pub(crate) fn new(window: SampleRange, times: &[TimeMs]) -> Option<Self> {
         let count = window.until.saturating_sub(window.from);
         let first = window.from;
         let last = window.until.saturating_sub(1);
-        let samples = (*times.get(first)?, *times.get(last)?);
-        let coverage = Coverage::of(samples, count, (window.start, window.end))?;
+        let coverage = Coverage::new(*times.get(first)?, *times.get(last)?, count, window)?;
         Some(RangeCoverage { first, last, coverage })
     }
 }
 
-/// Computes one of the three functions for ranges of one length.
+/// Computes `rate`, `increase` or `delta` for time ranges of one length.
 #[derive(Debug)]
 pub(crate) struct Extrapolation {
     function: RangeFunction,
@@ -145,7 +147,7 @@ mod tests {
     fn increase(times: &[i64], samples: &[f64], start: i64, end: i64) -> Option<f64> {
         let from = times.iter().take_while(|&&t| t <= start).count();
         let until = times.iter().take_while(|&&t| t <= end).count();
-        let windows = [RangeCoverage::of(SampleRange { start, end, from, until }, times)];
+        let windows = [RangeCoverage::new(SampleRange { start, end, from, until }, times)];
         let mut values = [0.0];
         let mut present = [false];
         let mut extrapolation = Extrapolation::new(RangeFunction::Increase, end - start);

@@ -18,20 +18,20 @@ pub(crate) struct OverTime {
     series: Arc<[Samples]>,
     ranges: SelectorRanges,
     function: RangeFunction,
-    /// The number that the function takes, for each evaluation time.
+    /// The scalar argument of the function at each evaluation time, if it takes one.
     scalars: Option<Vec<f64>>,
     sorted: Vec<f64>,
     units: Vec<Unit>,
     /// The current series, if stale markers had to be removed from it.
     cleaned: Option<Samples>,
-    /// The last range of the current series, with its result: at many evaluation times the range
-    /// has the same samples.
-    last: Option<(usize, usize, Option<f64>)>,
+    /// The previous range of the current series, with its result. At many evaluation times the
+    /// range has the same samples, and the result is reused.
+    last: Option<(Range<usize>, Option<f64>)>,
     out: Columns,
 }
 
-/// Some evaluation times of one series. The ranges of a few may have as many samples as those of
-/// many others.
+/// One unit of work: some evaluation times of one series. A series is divided because a few
+/// evaluation times with long ranges can take as much work as many with short ones.
 struct Unit {
     series: usize,
     steps: Range<usize>,
@@ -47,12 +47,13 @@ impl OverTime {
     ) -> Result<Self, Error> {
         let out = Columns::absent(series.len(), ranges.steps.count(), meter)?;
         let steps = ranges.steps.count();
-        let units_of = |(index, series): (usize, &Samples)| {
+        let mut units = Vec::new();
+        for (index, series) in series.iter().enumerate() {
             let at_once = (PORTION / series.values.len().max(1)).max(1);
-            let unit = move |from| Unit { series: index, steps: from..steps.min(from + at_once) };
-            (0..steps).step_by(at_once).map(unit).collect::<Vec<_>>()
-        };
-        let units = series.iter().enumerate().flat_map(units_of).collect();
+            for from in (0..steps).step_by(at_once) {
+                units.push(Unit { series: index, steps: from..steps.min(from + at_once) });
+            }
+        }
         Ok(OverTime {
             series,
             ranges,
@@ -74,12 +75,11 @@ impl Operator for OverTime {
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let Unit { series: index, steps } = &self.units[unit];
-        let all = Arc::clone(&self.series);
-        let series = &all[*index];
+        let all_series = Arc::clone(&self.series);
+        let series = &all_series[*index];
         if steps.start == 0 {
             self.last = None;
-            let is_clean = !series.has_stale_markers();
-            self.cleaned = (!is_clean).then(|| series.without_stale_markers());
+            self.cleaned = series.has_stale_markers().then(|| series.without_stale_markers());
         }
         let series = self.cleaned.as_ref().unwrap_or(series);
         let (values, present) = self.out.row_mut(*index);
@@ -90,11 +90,11 @@ impl Operator for OverTime {
                 continue;
             }
             let scalar = self.scalars.as_ref().map(|scalars| scalars[step]);
-            let result = match self.last {
-                Some((from, until, result))
-                    if scalar.is_none() && (from, until) == (window.from, window.until) =>
+            let result = match &self.last {
+                Some((range, result))
+                    if scalar.is_none() && *range == (window.from..window.until) =>
                 {
-                    result
+                    *result
                 }
                 _ => {
                     cells += window.until - window.from;
@@ -104,7 +104,7 @@ impl Operator for OverTime {
                     compute(self.function, samples, times, time, scalar, &mut self.sorted)
                 }
             };
-            self.last = Some((window.from, window.until, result));
+            self.last = Some((window.from..window.until, result));
             values[step] = result.unwrap_or_default();
             present[step] = result.is_some();
         }
@@ -112,9 +112,11 @@ impl Operator for OverTime {
     }
 
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
-        if self.function == RangeFunction::Quantile && !self.series.is_empty() {
-            let scalars = self.scalars.iter().flatten();
-            scalars.filter(|q| !(0.0..=1.0).contains(*q)).for_each(|q| notes.invalid_quantile(*q));
+        if self.function == RangeFunction::Quantile
+            && !self.series.is_empty()
+            && let Some(quantiles) = &self.scalars
+        {
+            notes.check_quantiles(quantiles);
         }
         let labels = self.series.iter().map(|series| series.labels.clone()).collect();
         let frame = Frame { labels, columns: self.out };
@@ -126,7 +128,8 @@ impl Operator for OverTime {
     }
 }
 
-/// Computes a function of at least one sample. `time` is the evaluation time.
+/// Computes a range function over the samples of one range, which must not be empty. `time` is the
+/// evaluation time, and `sorted` is scratch space.
 pub(crate) fn compute(
     function: RangeFunction,
     values: &[f64],
@@ -140,12 +143,17 @@ pub(crate) fn compute(
     Some(match function {
         RangeFunction::Average => {
             let mut mean = RunningMean::default();
-            values.iter().for_each(|value| mean.add(*value));
+            for value in values {
+                mean.add(*value);
+            }
             mean.mean()
         }
         RangeFunction::Sum => {
-            let add = |(sum, rest), value: &f64| compensated_add(*value, sum, rest);
-            let (sum, rest) = values.iter().fold((0.0, 0.0), add);
+            let mut sum = 0.0;
+            let mut rest = 0.0;
+            for value in values {
+                (sum, rest) = compensated_add(*value, sum, rest);
+            }
             sum + rest
         }
         // Any number replaces NaN.

@@ -41,10 +41,10 @@ impl Rate {
         Ok(Rate { series, ranges, function, order, windows, reusable: false, kernel, out })
     }
 
-    fn look(&mut self, series: &Samples) {
+    fn find_windows(&mut self, series: &Samples) {
         let windows = self.ranges.over(&series.times, series.complete_to);
         self.windows.clear();
-        self.windows.extend(windows.map(|window| RangeCoverage::of(window, &series.times)));
+        self.windows.extend(windows.map(|window| RangeCoverage::new(window, &series.times)));
     }
 }
 
@@ -54,14 +54,14 @@ impl Operator for Rate {
     }
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
-        let all = Arc::clone(&self.series);
+        let all_series = Arc::clone(&self.series);
         let row = self.order[unit];
-        let series = &all[row];
+        let series = &all_series[row];
         let cleaned = series.has_stale_markers().then(|| series.without_stale_markers());
-        let shared = unit > 0 && shares_times(&all[self.order[unit - 1]], series);
+        let shared = unit > 0 && shares_times(&all_series[self.order[unit - 1]], series);
         let series = cleaned.as_ref().unwrap_or(series);
         if cleaned.is_some() || !shared || !self.reusable {
-            self.look(series);
+            self.find_windows(series);
             self.reusable = cleaned.is_none();
         }
         let (values, present) = self.out.row_mut(row);
@@ -85,10 +85,10 @@ impl Operator for Rate {
 pub(crate) fn increases(series: &Samples, ranges: SelectorRanges) -> Vec<Option<f64>> {
     let series = series.without_stale_markers();
     let windows = ranges.over(&series.times, series.complete_to);
-    let windows = Vec::from_iter(windows.map(|window| RangeCoverage::of(window, &series.times)));
+    let windows: Vec<_> = windows.map(|window| RangeCoverage::new(window, &series.times)).collect();
     let mut values = vec![0.0; windows.len()];
     let mut present = vec![false; windows.len()];
     let mut kernel = Extrapolation::new(RangeFunction::Increase, ranges.length);
     kernel.fill(&series.values, &windows, &mut values, &mut present);
-    values.into_iter().zip(present).map(|(value, is)| is.then_some(value)).collect()
+    values.into_iter().zip(present).map(|(value, is_present)| is_present.then_some(value)).collect()
 }

@@ -48,9 +48,11 @@ pub(crate) fn prepare(
         is_hidden
     });
     if ignore_completeness {
-        prepared
-            .iter_mut()
-            .for_each(|series| series.complete_to = series.complete_to.and(Some(TimeMs::MAX)));
+        for series in &mut prepared {
+            if series.complete_to.is_some() {
+                series.complete_to = Some(TimeMs::MAX);
+            }
+        }
     }
     match prepared.windows(2).find(|pair| pair[0].labels == pair[1].labels) {
         Some(pair) => {
@@ -98,7 +100,7 @@ pub(crate) fn by_shared_times(series: &[Samples]) -> Vec<usize> {
         }
         *seen.entry((series.times.as_ptr(), series.complete_to)).or_insert(index)
     };
-    let classes = Vec::from_iter(series.iter().enumerate().map(first_sharing));
+    let classes: Vec<_> = series.iter().enumerate().map(first_sharing).collect();
     let mut indexes: Vec<usize> = (0..series.len()).collect();
     indexes.sort_by_key(|&index| classes[index]);
     indexes
@@ -129,13 +131,14 @@ mod tests {
     #[test]
     fn series_are_sorted_and_duplicates_are_rejected() {
         let times: Arc<[TimeMs]> = vec![1].into();
-        let one = |job| series(job, times.clone(), vec![1.0]);
+        let for_job = |job| series(job, times.clone(), vec![1.0]);
         let mut notes = Annotations::default();
-        let prepared = prepare(vec![one("b"), one("a")], true, &mut notes).expect("distinct");
+        let prepared =
+            prepare(vec![for_job("b"), for_job("a")], true, &mut notes).expect("distinct");
         assert_eq!(prepared[0].labels.get("job"), Some("a"));
         assert_eq!(prepared[0].complete_to, Some(TimeMs::MAX));
         assert!(matches!(
-            prepare(vec![one("a"), one("a")], false, &mut notes),
+            prepare(vec![for_job("a"), for_job("a")], false, &mut notes),
             Err(Error::Internal(_))
         ));
         assert!(prepare(vec![series("a", times, vec![])], false, &mut notes).is_err());
@@ -156,9 +159,9 @@ mod tests {
     fn series_with_the_same_times_are_adjacent() {
         let x: Arc<[TimeMs]> = vec![1].into();
         let y: Arc<[TimeMs]> = vec![1].into();
-        let all = [("a", &x), ("b", &y), ("c", &x), ("d", &y)];
-        let all = all.map(|(job, times)| series(job, times.clone(), vec![0.0]));
-        let prepared = prepare(all.into(), false, &mut Annotations::default()).expect("distinct");
+        let input = [("a", &x), ("b", &y), ("c", &x), ("d", &y)];
+        let input = input.map(|(job, times)| series(job, times.clone(), vec![0.0]));
+        let prepared = prepare(input.into(), false, &mut Annotations::default()).expect("distinct");
         assert_eq!(by_shared_times(&prepared), [0, 2, 1, 3]);
     }
 }

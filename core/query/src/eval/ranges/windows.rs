@@ -28,16 +28,17 @@ pub(crate) struct SampleRange {
 pub(crate) struct SelectorRanges {
     pub(crate) steps: Steps,
     pub(crate) offset: TimeMs,
-    /// If all steps read the same range: its time, instead of theirs.
+    /// The time of an `@` modifier. If it is set, all steps read the range of this time instead of
+    /// their own.
     pub(crate) at: Option<TimeMs>,
     pub(crate) length: TimeMs,
-    /// Before these times, series of deltas have a sample only for each minute or hour. A range that
-    /// lies between two of them has the earlier one.
+    /// The retention cutoffs, before which series of deltas have a sample only for each minute or
+    /// hour. A range that lies between two such samples has the earlier one.
     pub(crate) cutoffs: RetentionCutoffs,
 }
 
 impl SelectorRanges {
-    pub(crate) fn of(scan: &Scan, steps: Steps, lookback: TimeMs) -> Self {
+    pub(crate) fn for_scan(scan: &Scan, steps: Steps, lookback: TimeMs) -> Self {
         let length = scan.range_ms.unwrap_or(lookback);
         SelectorRanges {
             steps,
@@ -108,7 +109,7 @@ mod tests {
 
     fn ranges(offset: TimeMs) -> SelectorRanges {
         let steps = Steps { start: 30_000, end: 60_000, step: 10_000 };
-        SelectorRanges::of(&Scan { offset, ..Scan::default() }, steps, 20_000)
+        SelectorRanges::for_scan(&Scan { offset, ..Scan::default() }, steps, 20_000)
     }
 
     #[test]
