@@ -91,10 +91,14 @@ impl World {
             help: "Probed.".into(),
             unit: String::new(),
         };
-        let of_prober = |labels| Sample { labels, time_ms: now_ms + 1, value: 1.0 };
+        let probe_sample = |labels| Sample { labels, time_ms: now_ms + 1, value: 1.0 };
         let up = Labels::from_pairs([("__name__", "up")]);
-        let samples =
-            vec![sample("a", 3.0), sample("b", 4.0), of_prober(up), of_prober(metadata.labels())];
+        let samples = vec![
+            sample("a", 3.0),
+            sample("b", 4.0),
+            probe_sample(up),
+            probe_sample(metadata.labels()),
+        ];
         rig.edge
             .ingest_samples(&Tenant::default(), samples, SampleDelivery::WithWindow)
             .await
@@ -312,7 +316,7 @@ async fn large_answers_are_compressed_if_the_client_accepts_it() {
 async fn without_rule_files_there_are_only_the_rules_of_objectives() {
     let world = World::start().await;
     let groups = &world.data("/api/v1/rules?type=alert").await["groups"];
-    let files = Vec::from_iter(groups.as_array().unwrap().iter().map(|group| &group["file"]));
+    let files: Vec<_> = groups.as_array().unwrap().iter().map(|group| &group["file"]).collect();
     assert_eq!(files, ["built-in/slo"]);
     assert_eq!(world.data("/api/v1/notifications").await, json!([]));
     let jobs = &world.data("/api/v1/scrape_pools").await["scrapePools"];
@@ -330,13 +334,13 @@ async fn url_may_have_unescaped_quotes() {
 #[tokio::test]
 async fn metadata_is_not_visible_as_series() {
     let world = World::start().await;
-    let all = world.data("/api/v1/metadata").await;
-    let kinds = |name: &str| all[name][0]["type"].clone();
-    assert_eq!(kinds("up"), "gauge", "{all}");
-    assert_eq!(kinds("llm_traces_span_metrics_calls_total"), "counter", "{all}");
-    assert_eq!(kinds("llm_traces_span_metrics_latency"), "histogram", "{all}");
-    let one = world.data("/api/v1/metadata?metric=up&limit_per_metric=1").await;
-    assert_eq!(one, json!({"up": all["up"]}));
+    let metadata = world.data("/api/v1/metadata").await;
+    let kinds = |name: &str| metadata[name][0]["type"].clone();
+    assert_eq!(kinds("up"), "gauge", "{metadata}");
+    assert_eq!(kinds("llm_traces_span_metrics_calls_total"), "counter", "{metadata}");
+    assert_eq!(kinds("llm_traces_span_metrics_latency"), "histogram", "{metadata}");
+    let only_up = world.data("/api/v1/metadata?metric=up&limit_per_metric=1").await;
+    assert_eq!(only_up, json!({"up": metadata["up"]}));
     assert_eq!(
         world.data("/api/v1/metadata?limit=1").await.as_object().map(serde_json::Map::len),
         Some(1)
@@ -373,10 +377,13 @@ async fn status_counts_series_before_and_after_a_checkpoint() {
         assert_eq!(most, &json!({"name": "__name__=sold", "value": 2}));
         let tenants = data["tributary"]["tenants"].as_object().unwrap();
         assert_eq!(tenants.keys().collect::<Vec<_>>(), ["default"]);
-        let of_tenant = &tenants["default"];
-        assert_eq!((&of_tenant["labelSets"], &of_tenant["storedSeries"]), (&json!(0), &json!(4)));
-        assert!(of_tenant["samples"].as_u64() >= Some(4), "{of_tenant}");
-        assert_eq!(of_tenant["bytes"].as_u64() > Some(0), is_written, "{of_tenant}");
+        let tenant_status = &tenants["default"];
+        assert_eq!(
+            (&tenant_status["labelSets"], &tenant_status["storedSeries"]),
+            (&json!(0), &json!(4))
+        );
+        assert!(tenant_status["samples"].as_u64() >= Some(4), "{tenant_status}");
+        assert_eq!(tenant_status["bytes"].as_u64() > Some(0), is_written, "{tenant_status}");
         let first = &data["headStats"]["minTime"];
         let last = &data["headStats"]["maxTime"];
         assert!(first.as_i64() <= Some(world.now_ms) && last.as_i64() > first.as_i64(), "{data}");
@@ -434,7 +441,7 @@ async fn delete_keeps_the_spans_before_its_start_but_not_a_sample_at_its_start()
         let id = format!("{:016x}", id + 1);
         json!({ "spanId": id, "name": "pay", "startTimeUnixNano": ns, "endTimeUnixNano": ns })
     };
-    let spans = Vec::from_iter([0, 1, 1, 2, 2, 2, 2].into_iter().enumerate().map(span));
+    let spans: Vec<_> = [0, 1, 1, 2, 2, 2, 2].into_iter().enumerate().map(span).collect();
     let traces = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": spans }] }] });
     let body = json_to_protobuf(Signal::Traces, traces.to_string().as_bytes()).unwrap().into();
     world.rig.edge.ingest(TraceRequest { tenant: Tenant::default(), body }).await.unwrap();
@@ -625,7 +632,10 @@ async fn slow_queries_are_listed_with_their_outcomes_for_their_own_tenant() {
         json!(["/api/v1/query", "(", null, null, null, "bad_data"]),
         json!(["/api/v1/query", "1", null, 5000, null, "success"]),
     ];
-    assert_eq!(Vec::from_iter(listed["queries"].as_array().unwrap().iter().map(fields)), expected);
+    assert_eq!(
+        listed["queries"].as_array().unwrap().iter().map(fields).collect::<Vec<_>>(),
+        expected
+    );
     assert!(listed["queries"][0]["report"]["seconds"].as_f64() >= Some(0.05), "{listed}");
 
     let other = Caller::new(Tenant::new("other").unwrap(), false);
@@ -650,7 +660,7 @@ async fn slow_requests_without_promql_say_what_they_select() {
         "/api/v1/label/shop/values?match[]=sold&match[]=up&limit=5",
         "/api/v1/labels",
     ];
-    assert_eq!(Vec::from_iter(listed.iter().map(|slow| slow["query"].clone())), expected);
+    assert_eq!(listed.iter().map(|slow| slow["query"].clone()).collect::<Vec<_>>(), expected);
     assert!(listed[0]["report"]["phases"]["delete"].is_number(), "{listed:?}");
 }
 
@@ -700,7 +710,7 @@ async fn a_request_above_a_limit_is_told_its_name_and_both_numbers() {
 async fn nothing_is_parsed_or_deleted_without_a_queue_slot() {
     let world = World::start().await;
     let take = || world.api.admission().take_queue_slot(&Tenant::default()).ok();
-    let _all = Vec::from_iter(std::iter::from_fn(take));
+    let _slots: Vec<_> = std::iter::from_fn(take).collect();
     for path in ["format_query", "parse_query", "query", "series", "admin/tsdb/delete_series"] {
         assert_eq!(
             world.post(&format!("/api/v1/{path}"), "query=(&match[]=(").await.0,
@@ -734,7 +744,7 @@ async fn requests_count_by_the_path_of_their_route() {
         .collect()
         .into_iter()
         .map(|metric| (metric.labels[0].1.clone(), metric.samples()[0].value));
-    let counted = Vec::from_iter(counted.filter(|(_, requests)| *requests > 0.0));
+    let counted: Vec<_> = counted.filter(|(_, requests)| *requests > 0.0).collect();
     assert_eq!(
         json!(counted),
         json!([["/api/v1/label/{name}/values", 2.0], ["/api/v1/slos", 1.0], ["other", 1.0]])

@@ -15,7 +15,7 @@ pub struct Options {
     pub max_running: usize,
     /// Maximum number of waiting queries. Further ones are rejected.
     pub max_waiting: usize,
-    /// The memory of all queries together, with their responses, in bytes.
+    /// The most memory that all queries together may use, with their responses, in bytes.
     pub memory_bytes: usize,
     /// The threads that run queries. There must be more of them than `max_running`, or a small
     /// query may wait for a thread.
@@ -33,7 +33,8 @@ pub struct Options {
     /// The targets of the prober, for `targets`.
     pub targets: Arc<dyn Fn() -> Vec<ProbedTarget> + Send + Sync>,
     pub web_ui: WebUiSettings,
-    /// In the local copy of an edge, the sentence which says so. Each query has it as an info.
+    /// If this API serves the local copy of an edge, a sentence that says so, which is added to
+    /// each query's infos. `None` on a core.
     pub edge_view: Option<String>,
 }
 
@@ -56,7 +57,7 @@ pub struct ProbedTarget {
     pub labels: Labels,
     pub interval: Duration,
     pub timeout: Duration,
-    /// `up`, `down` or `unknown`.
+    /// The result of the last probe: `up`, `down` or `unknown`.
     pub health: &'static str,
     pub last_error: String,
     pub last_probe_ms: Option<i64>,

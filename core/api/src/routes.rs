@@ -26,12 +26,13 @@ use crate::prometheus::{
 use crate::request::admit::admit;
 use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::origin::reject_cross_origin;
-use crate::request::shared_answers::{SharedAnswers, share};
+use crate::request::response_cache::{ResponseCache, share};
 use crate::state::Api;
 
 const READ: Permission = Permission::Data(Scope::Read);
 const DELETE: Permission = Permission::Data(Scope::Delete);
-/// In the local copy of an edge, these paths would seem to concern its cluster.
+/// The paths that the local copy of an edge refuses, because there they would seem to concern its
+/// cluster.
 const ONLY_ON_CORES: [&str; 4] = [
     "/api/v1/admin/tsdb/delete_series",
     "/api/v1/audit",
@@ -56,9 +57,9 @@ pub fn routes(api: Api) -> Routes {
                 .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
         })
     };
-    let answers = SharedAnswers::new(api.storage().cluster.access().clone());
+    let cache = ResponseCache::new(api.storage().cluster.access().clone());
     let shared = finished(admitted(reads()))
-        .map(|router| router.route_layer(from_fn_with_state(answers, share)));
+        .map(|router| router.route_layer(from_fn_with_state(cache, share)));
     let others = admitted(parsing().merge(same_origin(deletes())))
         .merge(statuses())
         .merge(same_origin(operations().merge(rule_groups())));
@@ -119,7 +120,7 @@ fn statuses() -> Routes<Api> {
         .route(Get, "/api/v1/status/runtimeinfo", Observe, status::runtime_info, "Returns the node's start time and its retention.")
         .route(Get, "/api/v1/status/buildinfo", AnyKey, status::build_info, "Returns the version, from which Grafana learns what the API supports.")
         .route(Get, "/api/v1/status/flags", AnyKey, status::flags, "Returns some settings under the names of Prometheus's flags.")
-        .route(Get, "/api/v1/status/web_ui", AnyKey, status::page, "Returns the settings that the web UI needs.")
+        .route(Get, "/api/v1/status/web_ui", AnyKey, status::web_ui, "Returns the settings that the web UI needs.")
         .route(Get, "/api/v1/status/walreplay", AnyKey, status::wal_replay, "Reports that no replay is running, for clients of Prometheus.")
         .route(Get, "/api/v1/notifications", AnyKey, status::notifications, "Returns an empty list, for clients of Prometheus.")
         .route(Get, "/health", None, async || "OK", "Answers `OK`.")
@@ -134,7 +135,8 @@ fn operations() -> Routes<Api> {
         .route(Post, "/api/v1/admin/tsdb/scrub", Operate, admin::scrub, "Checks all stored data for damage.")
 }
 
-/// `mimirtool` and Alloy use the first prefix, Grafana the second, and Cortex's tools the third.
+/// The routes of the ruler configuration API, under three prefixes. `mimirtool` and Alloy use the
+/// first, Grafana the second, and Cortex's tools the third.
 #[rustfmt::skip]
 fn rule_groups() -> Routes<Api> {
     macro_rules! under {
@@ -151,11 +153,12 @@ fn rule_groups() -> Routes<Api> {
     under!("/prometheus/config/v1/rules").merge(under!("/config/v1/rules")).merge(under!("/api/prom/rules"))
 }
 
-/// Counts errors, and refuses what only cores do. If a handler panics, responds with an internal error.
+/// The middleware of all routes. It counts errors, refuses on an edge what only cores do, and turns
+/// the panic of a handler into an internal error.
 async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
-    let is_of_ruler = matches!(request.extensions().get(), Some(ReadRules | ChangeRules));
-    if api.options().edge_view.is_some() && (is_of_ruler || ONLY_ON_CORES.contains(&&*path)) {
+    let is_ruler_route = matches!(request.extensions().get(), Some(ReadRules | ChangeRules));
+    if api.options().edge_view.is_some() && (is_ruler_route || ONLY_ON_CORES.contains(&&*path)) {
         let refusal = format!("this is the local copy of an edge: use {path} of a core");
         return ApiError::new(ApiErrorKind::NotFound, refusal).into_response();
     }

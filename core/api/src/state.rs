@@ -108,7 +108,7 @@ impl Api {
         &self.0.storage
     }
 
-    /// Runs an action once the audit log has its intent.
+    /// Records the intent of an action in the audit log, and then runs the action.
     pub(crate) async fn audited<T>(
         &self,
         event: AuditEvent,
@@ -135,5 +135,5 @@ impl Api {
     }
 }
 
-/// When each tenant was last found to have spans in a region.
+/// A cache of the time at which each tenant was last found to have spans in each region.
 pub(crate) type KnownRegions = Mutex<HashMap<(Tenant, String), i64>>;

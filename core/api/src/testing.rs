@@ -30,7 +30,7 @@ pub struct Rig {
     pub source: Arc<SpanSeries>,
     pub rules: Arc<Rules>,
     pub cluster: Cluster,
-    /// Stops all tasks when it is dropped.
+    /// The shutdown signal, which stops all tasks when it is dropped.
     stop: watch::Sender<bool>,
 }
 
@@ -110,9 +110,9 @@ pub async fn closed_port() -> SocketAddr {
 pub async fn send_request(address: SocketAddr, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").expect("headers and a body");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").expect("headers and a body");
     (head[9..12].parse().unwrap(), body.to_owned())
 }
 

@@ -34,7 +34,7 @@ fn types_of_the_web_ui_are_up_to_date() {
     types.visit::<slow_queries::SlowQueryList>();
     types.visit::<status::ServerSettings>();
     types.visit::<targets::Targets>();
-    let text = HEADER.to_owned() + &String::from_iter(types.0.into_values());
+    let text = HEADER.to_owned() + &types.0.into_values().collect::<String>();
     expect_file!["../../../node/web/src/core/responses.ts"].assert_eq(&text.replace(" \n", "\n"));
 }
 

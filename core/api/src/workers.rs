@@ -9,7 +9,8 @@ use std::panic::resume_unwind;
 use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinSet;
 
-/// The default runs all work on the runtime of its caller.
+/// A pool of threads for CPU-heavy work. The default has no threads of its own, and runs all work
+/// on the runtime of its caller.
 #[derive(Clone, Debug, Default)]
 pub struct Workers(Option<Handle>);
 
@@ -58,7 +59,7 @@ mod tests {
 
     use super::*;
 
-    /// By default, tokio keeps it for ten seconds.
+    /// By default, tokio keeps an idle thread for ten seconds.
     #[tokio::test]
     async fn a_thread_for_blocking_work_ends_soon_after_its_work() {
         thread_local! {

@@ -36,7 +36,8 @@ pub(crate) struct ScrubResponse {
     failed_shards: usize,
 }
 
-/// Reads all rows at full speed, to find damage.
+/// Scrubs the store on request: reads all rows at full speed to find damage, and responds with the
+/// progress.
 pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> {
     let store = api.storage().cluster.store();
     let scrub = &api.storage().scrub;
@@ -50,7 +51,8 @@ pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> 
     success(ScrubResponse { is_done, shard, shards, rows, failed_shards }, &[], &[])
 }
 
-/// Writes all data in memory as rows, and then responds. Continues if the client disconnects.
+/// Checkpoints the store, which writes all data in memory to its tables, and then responds. The
+/// checkpoint continues if the client disconnects.
 pub(crate) async fn checkpoint(State(api): State<Api>) -> Result<StatusCode, ApiError> {
     let write = async {
         let written = api.storage().cluster.store().checkpoint().await;

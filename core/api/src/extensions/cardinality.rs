@@ -2,14 +2,14 @@
 
 use axum::response::Response;
 
-use crate::prometheus::tsdb::limit_of_rows;
+use crate::prometheus::tsdb::row_limit;
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
 pub(crate) async fn report(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let max_rows = limit_of_rows(&parameters)?;
+    let max_rows = row_limit(&parameters)?;
     success(api.storage().control.cardinality.report(api.tenant(), max_rows).await, &[], &[])
 }
 

@@ -19,7 +19,7 @@ use crate::request::units;
 use crate::state::Api;
 
 const DEFAULT_RANGE_MS: i64 = 3_600_000;
-/// The longest range, and the largest offset.
+/// The longest time range of a request, and its largest offset: 100 years.
 const MAX_RANGE_MS: i64 = 36_600 * DAY_MS;
 const MAX_HEATMAP_STEPS: i64 = 2000;
 
@@ -49,18 +49,12 @@ pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Re
     let period = period(&api, &parameters)?;
     let matchers = matchers(&parameters)?;
     let step_ms = units::duration_ms("step", parameters.get("step").unwrap_or("1m"))?;
-    let steps = period
-        .length_ms()
-        .checked_div(step_ms)
-        .filter(|steps| (1..=MAX_HEATMAP_STEPS).contains(steps));
-    let problem = || {
-        ApiError::bad_parameter(
-            "step",
-            format!("the range has to have 1 to {MAX_HEATMAP_STEPS} steps"),
-        )
-    };
-    let period =
-        Period { end_ms: period.start_ms + steps.ok_or_else(problem)? * step_ms, ..period };
+    let steps = period.length_ms().checked_div(step_ms).unwrap_or(0);
+    if !(1..=MAX_HEATMAP_STEPS).contains(&steps) {
+        let problem = format!("the range has to have 1 to {MAX_HEATMAP_STEPS} steps");
+        return Err(ApiError::bad_parameter("step", problem));
+    }
+    let period = Period { end_ms: period.start_ms + steps * step_ms, ..period };
     let source = &WithOldSeries(&api.storage().source);
     let reader = Reader { source, ..reader(&api, matchers).await? };
     let heatmap = Box::pin(tributary_incidents::heatmap(&reader, period, step_ms)).await?;
@@ -83,7 +77,8 @@ impl Api {
     }
 }
 
-/// Returns the warnings too.
+/// Finds the labels that account for a change in the requested period. Returns the explanation, and
+/// warnings for the client.
 async fn explain(
     api: &TenantApi,
     parameters: &Parameters,
@@ -135,7 +130,8 @@ pub(super) fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError
     Ok(matchers)
 }
 
-/// A region that the matchers leave out may be lagging.
+/// Creates the reader of the tenant's span metrics that the matchers select. Its completeness time
+/// ignores the regions that the matchers exclude, so those may be lagging.
 async fn reader(api: &TenantApi, matchers: Vec<Matcher>) -> Result<Reader<'_>, QueryError> {
     let is_selected = |region: &str| {
         matchers.iter().all(|matcher| matcher.name() != "region" || matcher.matches(region))

@@ -23,7 +23,8 @@ pub(crate) struct IncidentList {
     examination: Examination,
 }
 
-/// Without a start, the list has all incidents.
+/// Lists the tenant's incidents in a time range, or the one with the parameter `id`. Without
+/// `start`, the range goes back to the first incident.
 pub(crate) async fn list(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let mut period = period(&api, &parameters)?;
     if parameters.get("start").is_none() {

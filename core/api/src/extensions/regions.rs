@@ -14,9 +14,11 @@ use crate::request::envelope::success;
 use crate::request::error::ApiError;
 use crate::request::tenant_api::TenantApi;
 
-/// A region is a tenant's if the tenant has had spans in it within this time.
+/// How far back the search for a tenant's spans in a region goes. A region counts as the tenant's
+/// if it has any in this time.
 const LOOKBACK_MS: i64 = DAY_MS;
-/// How long that is remembered. Each search asks all shards, and every page of the web UI needs it.
+/// How long it is cached that a tenant has spans in a region. Each search asks all shards, and
+/// every page of the web UI needs the result.
 const REMEMBERED_MS: i64 = 3_600_000;
 
 #[derive(Serialize, TS)]
@@ -38,12 +40,15 @@ pub(crate) async fn regions(api: TenantApi) -> Result<Response, ApiError> {
     let mut own = own_regions(&api, |_| true).await?;
     let complete_to_ms = complete_to_ms(&api, &own).await?;
     own.remove("");
-    let region = |(region, complete_to_ms)| RegionCompleteness { region, complete_to_ms };
-    let regions = own.into_iter().map(region).collect();
+    let regions = own
+        .into_iter()
+        .map(|(region, complete_to_ms)| RegionCompleteness { region, complete_to_ms })
+        .collect();
     success(Completeness { now_ms: api.now_ms(), complete_to_ms, regions }, &[], &[])
 }
 
-/// Up to when each of the tenant's regions is complete. Edges without a region have the empty one.
+/// Returns the completeness time of each wanted region in which the tenant has spans. Edges without
+/// a region count under the empty name.
 pub(crate) async fn own_regions(
     api: &TenantApi,
     is_wanted: impl Fn(&str) -> bool,
@@ -57,8 +62,8 @@ pub(crate) async fn own_regions(
     Ok(own)
 }
 
-/// Up to when all these regions are complete. Without any, the spans come through cores, which
-/// never lag.
+/// Returns the time up to which all the given regions are complete. Without any, the spans come
+/// through cores, which never lag, so only the watermarks of edges that are caught up count.
 pub(crate) async fn complete_to_ms(
     api: &TenantApi,
     regions: &BTreeMap<String, i64>,
@@ -90,6 +95,8 @@ async fn is_own(api: &TenantApi, region: &str) -> Result<bool, SourceError> {
     let subject = ListingSubject::Values(METRIC_NAME.into());
     let listed = api.source().labels(&LabelsRequest { selection, subject, limit: 1 }).await?;
     let is_found = !listed.listing.is_empty();
-    known().extend(is_found.then_some((key, end)));
+    if is_found {
+        known().insert(key, end);
+    }
     Ok(is_found)
 }

@@ -62,7 +62,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let read = slo::budgets(&source, tenant, &storage.naming, &objectives, service, to_ms);
     let (budgets, warnings) = Box::pin(read).await?;
     let mut infos = BTreeSet::new();
-    let objectives = Vec::from_iter(budgets.iter().map(|budget| {
+    let objectives: Vec<_> = budgets.iter().map(|budget| {
         let Budget { service, objective, requests, bad, bad_range: [least, most], seen } = budget;
         let within = objective.within_ms.map(format_duration);
         if least < most && let Some(within) = &within {
@@ -85,11 +85,11 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
             bad_at_most: within.is_some().then_some(*most),
             within,
         }
-    }));
+    }).collect();
     let data = ErrorBudgets {
         from: rfc3339::format(to_ms - PERIOD_MS),
         to: rfc3339::format(to_ms),
         objectives,
     };
-    success(data, &warnings, &Vec::from_iter(infos))
+    success(data, &warnings, &infos.into_iter().collect::<Vec<_>>())
 }

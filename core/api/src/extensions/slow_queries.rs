@@ -19,7 +19,8 @@ pub(crate) struct SlowQueryList {
     queries: Vec<SlowQuery>,
 }
 
-/// The request needs no slot, so that it is also answered while slow queries hold all of them.
+/// Lists the tenant's latest slow queries. The request needs no slot, so that it also gets a
+/// response while slow queries hold all of them.
 pub(crate) async fn list(api: TenantApi) -> Result<Response, ApiError> {
     let slow_queries = &api.options().slow_queries;
     let list = SlowQueryList {

@@ -39,7 +39,7 @@ pub(crate) struct Stat {
 }
 
 impl<'a> SeriesCounts<'a> {
-    /// `bounds_ns` are the bounds of all buckets that groups have.
+    /// Creates empty counts. `bounds_ns` are the upper bounds of all buckets that groups have.
     pub(crate) fn new(naming: &'a Naming, bounds_ns: &BTreeSet<u64>) -> Self {
         let bounds = bounds_ns.iter().copied().map(Some).chain([None]).collect();
         SeriesCounts { naming, bounds, series: 0, labels: BTreeMap::new() }
@@ -52,26 +52,28 @@ impl<'a> SeriesCounts<'a> {
         }
         let naming = self.naming;
         let series_before = self.series;
-        let families = groups
+        let others: Vec<_> = groups
             .fields
             .iter()
-            .filter(|field| Field::from_name(&field.name) == Some(Field::Family));
-        let families = families
+            .filter(|field| Field::from_name(&field.name) == Some(Field::Family))
             .flat_map(|field| &field.largest)
-            .filter_map(|(key, count)| Some((Family::from_key(key)?, *count)));
-        let others = Vec::from_iter(families.filter(|(family, _)| *family != Family::Spans));
+            .filter_map(|(key, count)| Some((Family::from_key(key)?, *count)))
+            .filter(|(family, _)| *family != Family::Spans)
+            .collect();
         let counters = others
             .iter()
             .find(|(family, _)| *family == Family::Otlp)
             .map_or(0, |(_, count)| *count);
-        let of_spans = groups.count.saturating_sub(others.iter().map(|(_, count)| count).sum());
+        let span_groups = groups.count.saturating_sub(others.iter().map(|(_, count)| count).sum());
         for (family, count) in
-            others.into_iter().chain([(Family::Spans, of_spans)]).filter(|(_, count)| *count > 0)
+            others.into_iter().chain([(Family::Spans, span_groups)]).filter(|(_, count)| *count > 0)
         {
             for metric in family.metrics() {
                 let bounds =
                     if *metric == Metric::Buckets { self.bounds.clone() } else { Vec::new() };
-                bounds.iter().for_each(|bound| self.add("le", &naming.le(*bound), count));
+                for bound in &bounds {
+                    self.add("le", &naming.le(*bound), count);
+                }
                 let series = count * bounds.len().max(1) as u64;
                 self.add(METRIC_NAME, &naming.metric(&family, *metric), series);
                 self.series += series;
@@ -93,18 +95,21 @@ impl<'a> SeriesCounts<'a> {
     /// Adds the stored series of a shard.
     pub(crate) fn add_series(&mut self, series: &Cardinality) {
         self.series += series.count;
-        series.fields.iter().for_each(|field| self.add_field(&field.name, field, 1));
+        for field in &series.fields {
+            self.add_field(&field.name, field, 1);
+        }
     }
 
     fn add_field(&mut self, label: &str, field: &FieldValues, series_per_member: u64) {
         // An empty value means that the label is missing.
-        let returned = field.largest.iter().filter(|(value, _)| !value.is_empty());
-        returned
-            .clone()
-            .for_each(|(value, members)| self.add(label, value, members * series_per_member));
+        let mut returned = 0;
+        for (value, members) in field.largest.iter().filter(|(value, _)| !value.is_empty()) {
+            self.add(label, value, members * series_per_member);
+            returned += 1;
+        }
         if let Some(values) = self.labels.get_mut(label) {
             values.max_in_one_shard = values.max_in_one_shard.max(field.values);
-            values.is_partial |= (returned.count() as u64) < field.values;
+            values.is_partial |= returned < field.values;
         }
     }
 
@@ -135,7 +140,8 @@ impl<'a> SeriesCounts<'a> {
         largest(pairs, limit, |(label, value)| format!("{label}={value}"))
     }
 
-    /// Labels with values that a shard did not return.
+    /// Returns the labels whose counts are only lower bounds, because a shard did not return all
+    /// their values.
     pub(crate) fn partial(&self) -> impl Iterator<Item = &str> {
         let partial = self.labels.iter().filter(|(_, values)| values.is_partial);
         partial.map(|(label, _)| label.as_str())
@@ -150,14 +156,14 @@ impl LabelValues {
 
 /// The `limit` largest values, in descending order. Equal ones are in the order of their names.
 fn largest<T: Ord>(
-    all: impl Iterator<Item = (u64, T)>,
+    counts: impl Iterator<Item = (u64, T)>,
     limit: usize,
     name: impl Fn(T) -> String,
 ) -> Vec<Stat> {
-    let mut all: Vec<_> = all.map(|(value, key)| (Reverse(value), key)).collect();
-    all.sort_unstable();
-    all.truncate(limit);
-    all.into_iter().map(|(Reverse(value), key)| Stat { name: name(key), value }).collect()
+    let mut counts: Vec<_> = counts.map(|(value, key)| (Reverse(value), key)).collect();
+    counts.sort_unstable();
+    counts.truncate(limit);
+    counts.into_iter().map(|(Reverse(value), key)| Stat { name: name(key), value }).collect()
 }
 
 #[cfg(test)]

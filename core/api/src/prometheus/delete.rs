@@ -26,10 +26,10 @@ use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
-/// Deleted time ranges end at most this far in the future. No stored data is later, and the store
+/// How far in the future the time range of a delete may end. No stored data is later, and the store
 /// can forget a delete once all data in its range has expired.
 const MAX_AHEAD_MS: i64 = 24 * 3600 * 1000;
-/// How often a delete is tried, since a shard may recover from a disk error.
+/// The most attempts at one delete. It is retried, since a shard may recover from a disk error.
 const MAX_ATTEMPTS: usize = 3;
 
 pub(crate) async fn delete_series(
@@ -76,12 +76,13 @@ pub(crate) async fn delete_series(
     }
 }
 
-/// Long details are shortened, so the number of selectors and the shortest ones come first.
+/// Builds the audit event of a delete. The audit log truncates long details, so the number of
+/// selectors and the shortest ones come first.
 fn audit_event(selectors: &[Vec<Matcher>], range: TimeRange) -> AuditEvent {
     let text = |matchers: &Vec<Matcher>| {
-        format!("{{{}}}", Vec::from_iter(matchers.iter().map(Matcher::to_string)).join(","))
+        format!("{{{}}}", matchers.iter().map(Matcher::to_string).collect::<Vec<_>>().join(","))
     };
-    let mut texts = Vec::from_iter(selectors.iter().map(text));
+    let mut texts: Vec<_> = selectors.iter().map(text).collect();
     texts.sort_by_key(String::len);
     let [from, to] = [range.from_ms, range.to_ms].map(|ms| rfc3339::format(ms.max(0)));
     let details = format!("from {from} to {to}, selectors={}: {}", texts.len(), texts.join(" "));

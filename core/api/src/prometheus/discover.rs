@@ -20,7 +20,7 @@ use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
-/// Stored samples are at most this far in the future.
+/// How far in the future a stored sample can be, and so the end of a search without `end`.
 const FUTURE_MS: i64 = 3_600_000;
 
 pub(crate) async fn names(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
@@ -82,9 +82,9 @@ async fn find(
     Ok((found, warnings.into_iter().collect()))
 }
 
-/// The matchers of each `match[]`.
+/// Parses the `match[]` parameters of a request into the matchers of each.
 pub(crate) fn selectors(parameters: &Parameters) -> Result<Vec<Vec<Matcher>>, ApiError> {
-    parse_selectors(&Vec::from_iter(parameters.all("match[]")))
+    parse_selectors(&parameters.all("match[]").collect::<Vec<_>>())
         .map_err(|error| ApiError::bad_parameter("match[]", error))
 }
 
@@ -100,12 +100,12 @@ fn selections(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Selection>
     if matchers.is_empty() {
         matchers.push(Vec::new());
     }
-    let selection = |matchers| Selection {
+    let selections = matchers.into_iter().map(|matchers| Selection {
         tenant: api.tenant().clone(),
         matchers,
         // The start of a selection is exclusive.
         start: start.clamp(0, latest) - 1,
         end: end.clamp(0, latest),
-    };
-    Ok(matchers.into_iter().map(selection).collect())
+    });
+    Ok(selections.collect())
 }

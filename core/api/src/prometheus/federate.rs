@@ -43,11 +43,17 @@ fn text(found: BTreeMap<Labels, (i64, f64)>) -> Body {
         }
     }
     let samples = by_name.into_values().flat_map(|samples| samples.into_iter().enumerate());
-    in_pieces(Vec::new(), samples, write_line, Vec::new())
+    in_pieces(
+        Vec::new(),
+        samples,
+        |(index, sample), out| write_line(index, sample, out),
+        Vec::new(),
+    )
 }
 
-/// `index` is that of the sample among those of its metric.
-fn write_line((index, sample): (usize, Sample), out: &mut Vec<u8>) {
+/// Appends one sample in the text format. `index` is its position among the samples of its metric,
+/// of which the first gets the `# TYPE` line.
+fn write_line(index: usize, sample: Sample, out: &mut Vec<u8>) {
     let Sample { labels, time, value, .. } = sample;
     let name = valid_name(labels.get("__name__").unwrap_or_default());
     let mut text = if index == 0 { format!("# TYPE {name} untyped\n") } else { String::new() };
@@ -67,7 +73,8 @@ fn write_line((index, sample): (usize, Sample), out: &mut Vec<u8>) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// The format has no other characters in names. Prometheus replaces them in the same way.
+/// Replaces the characters that the text format does not allow in a name by `_`, as Prometheus
+/// does.
 fn valid_name(name: &str) -> String {
     name.replace(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '_' | ':')), "_")
 }

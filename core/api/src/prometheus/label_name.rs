@@ -9,7 +9,8 @@ use crate::request::error::{ApiError, ApiErrorKind};
 pub(crate) fn label_name(in_path: &str) -> Result<String, ApiError> {
     let name = match in_path.strip_prefix("U__") {
         Some(escaped) => unescaped(escaped),
-        None => Some(in_path.to_owned()).filter(|name| !name.is_empty()),
+        None if in_path.is_empty() => None,
+        None => Some(in_path.to_owned()),
     };
     name.ok_or_else(|| {
         ApiError::new(ApiErrorKind::BadData, format!("invalid label name: {in_path:?}"))

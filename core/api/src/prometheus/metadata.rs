@@ -52,21 +52,21 @@ pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
     let request = LabelsRequest { selection, subject: ListingSubject::Series, limit: usize::MAX };
     let ListedLabels { listing, warnings } = api.source().labels(&request).await?;
     let namings = api.storage().source.views(api.tenant()).listed();
-    let of_spans = namings.iter().flat_map(Naming::metadata);
-    let of_spans =
-        of_spans.filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));
+    let span_metadata = namings
+        .iter()
+        .flat_map(Naming::metadata)
+        .filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));
     let mut by_metric = BTreeMap::<String, Vec<MetadataEntry>>::new();
-    let mut all = BTreeSet::from_iter(
-        listing.into_series().into_iter().filter_map(|labels| Metadata::of(&labels)),
-    );
-    all.extend(of_spans);
-    for Metadata { metric, kind, help, unit } in all {
+    let mut known: BTreeSet<_> =
+        listing.into_series().into_iter().filter_map(|labels| Metadata::of(&labels)).collect();
+    known.extend(span_metadata);
+    for Metadata { metric, kind, help, unit } in known {
         if limit > 0 && by_metric.len() == limit && !by_metric.contains_key(&metric) {
             break;
         }
-        let of_metric = by_metric.entry(metric).or_default();
-        if of_metric.len() < per_metric {
-            of_metric.push(MetadataEntry { kind, help, unit });
+        let entries = by_metric.entry(metric).or_default();
+        if entries.len() < per_metric {
+            entries.push(MetadataEntry { kind, help, unit });
         }
     }
     success(by_metric, &warnings, &[])

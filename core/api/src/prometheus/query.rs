@@ -37,7 +37,7 @@ pub(crate) async fn range(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let request = QueryRequest::new(&api, admitted, &parameters)?;
-    let steps = steps_of(&parameters)?;
+    let steps = parse_steps(&parameters)?;
     let source = api.source();
     let tenant = api.tenant();
     let work = request.engine.range(source, tenant, &request.query, steps, &request.params);
@@ -53,12 +53,12 @@ impl Api {
     ) -> Result<String, String> {
         let parameters = Parameters(parameters);
         let description = QueryDescription::new("ctl plan", parameters.get("query").unwrap_or(""));
-        let work = |api, admitted| stats_of(api, admitted, Parameters(parameters.0.clone()));
+        let work = |api, admitted| run_for_stats(api, admitted, Parameters(parameters.0.clone()));
         self.serve_ctl(&tenant, description, work).await
     }
 }
 
-async fn stats_of(
+async fn run_for_stats(
     api: TenantApi,
     admitted: Admitted,
     parameters: Parameters,
@@ -66,7 +66,7 @@ async fn stats_of(
     let request = QueryRequest::new(&api, admitted, &parameters)?;
     let QueryRequest { engine, query, params, .. } = &request;
     let (steps, work) = if parameters.get("start").is_some() {
-        let steps = steps_of(&parameters)?;
+        let steps = parse_steps(&parameters)?;
         (steps, engine.range(api.source(), api.tenant(), query, steps, params))
     } else {
         let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
@@ -75,7 +75,7 @@ async fn stats_of(
     request.stats(steps, work.await?.samples)
 }
 
-fn steps_of(parameters: &Parameters) -> Result<Steps, ApiError> {
+fn parse_steps(parameters: &Parameters) -> Result<Steps, ApiError> {
     let required = |name| parameters.get(name).unwrap_or_default();
     let start = units::time("start", required("start"))?;
     let end = units::time("end", required("end"))?;
@@ -98,7 +98,7 @@ struct QueryRequest {
     params: Params,
     /// The query engine, with the timeout and the lookback of this request.
     engine: Engine,
-    /// Zero: no limit.
+    /// The most series in the response, from the parameter `limit`. Zero means no limit.
     max_series: usize,
     has_stats: bool,
 }
@@ -145,20 +145,21 @@ impl QueryRequest {
         work: impl Future<Output = Result<QueryResult, QueryError>>,
     ) -> Result<Response, ApiError> {
         let span = debug_span!(target: TARGET, "query", query = self.query);
-        let answer = work.instrument(span).await?;
-        let QueryResult { mut value, mut warnings, mut infos, samples } = answer;
+        let result = work.instrument(span).await?;
+        let QueryResult { mut value, mut warnings, mut infos, samples } = result;
         match &mut value {
             Value::Vector(samples) => truncate(samples, self.max_series, &mut warnings),
             Value::Matrix(series) => truncate(series, self.max_series, &mut warnings),
             Value::Scalar(..) | Value::String(..) => {}
         }
         infos.extend(api.options().edge_view.clone());
-        let mut close = String::from("}");
-        if self.has_stats {
-            close = format!(r#","stats":{}}}"#, self.stats(steps, samples)?);
-        }
+        let close = if self.has_stats {
+            format!(r#","stats":{}}}"#, self.stats(steps, samples)?)
+        } else {
+            String::from("}")
+        };
         let _span = debug_span!(target: TARGET, "encode").entered();
         let fragments = json::result_fragments(value);
-        Ok(success_in_pieces(("{", &close), fragments, json::Fragment::write, &warnings, &infos))
+        Ok(success_in_pieces("{", fragments, json::Fragment::write, &close, &warnings, &infos))
     }
 }

@@ -21,12 +21,12 @@ pub(crate) async fn namespace(
     api: TenantApi,
     Path(name): Path<String>,
 ) -> Result<Response, ApiError> {
-    let mut all = api.storage().rules.namespaces(api.tenant());
-    all.retain(|known, _| *known == name);
-    if all.is_empty() {
+    let mut namespaces = api.storage().rules.namespaces(api.tenant());
+    namespaces.retain(|known, _| *known == name);
+    if namespaces.is_empty() {
         return Err(ApiError::new(ApiErrorKind::NotFound, "no rule groups found"));
     }
-    Ok(yaml(RulerGroup::listing(&all)))
+    Ok(yaml(RulerGroup::listing(&namespaces)))
 }
 
 pub(crate) async fn group(
@@ -68,7 +68,8 @@ pub(crate) async fn delete_group(
     accepted(api.storage().rules.delete_group(api.tenant(), author(&api)?, &namespace, &name).await)
 }
 
-/// An operator and a proxy can name any tenant, so this also checks that it exists.
+/// Returns whether an operator or the tenant's team makes a change. An operator and a proxy can
+/// name any tenant, so this also checks that the tenant exists.
 fn author(api: &TenantApi) -> Result<Author, ApiError> {
     let found = api.storage().control.tenants.find_in_use(api.tenant().as_str());
     found.map_err(|error| ApiError::new(ApiErrorKind::NotFound, error.to_string()))?;

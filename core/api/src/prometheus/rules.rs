@@ -22,7 +22,7 @@ use crate::request::tenant_api::TenantApi;
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let filter = Filter::of(&parameters)?;
+    let filter = Filter::from_parameters(&parameters)?;
     let mut groups = api.storage().rules.groups(api.tenant());
     if let Some(next) = parameters.get("group_next_token") {
         let problem =
@@ -40,9 +40,9 @@ pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Resp
 
 pub(crate) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
     let groups = api.storage().rules.groups(api.tenant());
-    let rules = groups
-        .iter()
-        .flat_map(|of| of.scheduled.group.rules.iter().filter_map(|rule| of.state.of(rule)));
+    let rules = groups.iter().flat_map(|status| {
+        status.scheduled.group.rules.iter().filter_map(|rule| status.state.of(rule))
+    });
     success(
         AlertList { alerts: rules.flat_map(|rule| &rule.alerts).filter_map(alert).collect() },
         &api.storage().rules.unreadable(api.tenant()),
@@ -55,13 +55,14 @@ pub(crate) async fn alertmanagers(api: TenantApi) -> Result<Response, ApiError> 
         tenants.is_empty() || tenants.iter().any(|tenant| tenant == api.tenant().as_str())
     };
     let own = api.options().alertmanagers.iter().filter(|(_, tenants)| is_own(tenants));
-    let active = Vec::from_iter(own.map(|(url, _)| Alertmanager { url }));
+    let active: Vec<_> = own.map(|(url, _)| Alertmanager { url }).collect();
     success(AlertmanagerList { active_alertmanagers: active, dropped_alertmanagers: [] }, &[], &[])
 }
 
 struct Filter<'a> {
     parameters: &'a Parameters,
-    /// Whether alerting or recording rules are wanted. `None` means both.
+    /// `Some(true)` selects only alerting rules, `Some(false)` only recording rules, and `None`
+    /// both.
     alerting: Option<bool>,
     selectors: Vec<Vec<Matcher>>,
     has_alerts: bool,
@@ -69,7 +70,7 @@ struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    fn of(parameters: &'a Parameters) -> Result<Self, ApiError> {
+    fn from_parameters(parameters: &'a Parameters) -> Result<Self, ApiError> {
         let lower = |name| parameters.get(name).map(str::to_lowercase);
         let alerting = match lower("type").as_deref() {
             None => None,
@@ -94,7 +95,8 @@ impl<'a> Filter<'a> {
         Ok(Filter { parameters, alerting, selectors, has_alerts, group_limit })
     }
 
-    /// `None` if no rule of the rule group passes.
+    /// Summarises a rule group with those of its rules that pass the filter. Returns `None` if none
+    /// does.
     fn group(
         &self,
         GroupStatus { scheduled, state }: &'a GroupStatus,
@@ -106,10 +108,13 @@ impl<'a> Filter<'a> {
         let is_named =
             self.is_named("file[]", &scheduled.file) && self.is_named("rule_group[]", &group.name);
         let rules = group.rules.iter().filter(|rule| is_named && self.passes(rule));
-        let rules = Vec::from_iter(
-            rules.map(|rule| self.rule(rule, state.of(rule), &evaluated, group.is_silent)),
-        );
-        (!rules.is_empty()).then(|| RuleGroupSummary {
+        let rules: Vec<_> = rules
+            .map(|rule| self.rule(rule, state.of(rule), &evaluated, group.is_silent))
+            .collect();
+        if rules.is_empty() {
+            return None;
+        }
+        Some(RuleGroupSummary {
             name: &group.name,
             file: &scheduled.file,
             rules,
@@ -146,7 +151,7 @@ impl<'a> Filter<'a> {
         // In the alphabet, firing comes before pending.
         let worst = alerts().filter_map(Alert::state).min().unwrap_or("inactive");
         let kind = rule.alerting.as_ref().map(|alerting| RuleKind::Alerting {
-            state: state.map_or("unknown", |_| worst),
+            state: if state.is_some() { worst } else { "unknown" },
             duration: Seconds(alerting.pending_ms),
             keep_firing_for: Seconds(alerting.keep_firing_ms),
             annotations: alerting
@@ -162,9 +167,13 @@ impl<'a> Filter<'a> {
             name: &rule.name,
             query: &rule.query,
             labels: &rule.labels,
-            health: state.map_or("unknown", |_| if last_error.is_some() { "err" } else { "ok" }),
+            health: match (state, last_error) {
+                (None, _) => "unknown",
+                (Some(_), Some(_)) => "err",
+                (Some(_), None) => "ok",
+            },
             evaluation_time: state.map_or(0.0, |state| state.seconds.into()),
-            last_evaluation: state.map_or(NEVER, |_| evaluated).to_owned(),
+            last_evaluation: if state.is_some() { evaluated } else { NEVER }.to_owned(),
             last_error,
             late_edges: state.map(|state| &state.late_edges).filter(|edges| !edges.is_empty()),
             kind: kind.unwrap_or(RuleKind::Recording),
@@ -172,7 +181,7 @@ impl<'a> Filter<'a> {
     }
 }
 
-/// `None` for an alert that is resolved.
+/// Converts a pending or firing alert into its JSON form. Returns `None` for one that is resolved.
 fn alert(alert: &Alert) -> Option<AlertSummary<'_>> {
     Some(AlertSummary {
         labels: &alert.labels,

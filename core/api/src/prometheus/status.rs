@@ -79,8 +79,8 @@ struct WalReplay {
     current: u64,
 }
 
-/// Clients use the version to find out which features of Prometheus the server has. The other
-/// fields are part of its format, and empty.
+/// Returns the build information. Clients use its version to find out which features of Prometheus
+/// the server has. Most other fields are only part of the format, and empty.
 pub(crate) async fn build_info(State(api): State<Api>) -> Result<Response, ApiError> {
     let version = concat!("3.5.0+tributary.", env!("CARGO_PKG_VERSION"));
     // Grafana lets its users edit rules if it finds this field of Mimir.
@@ -127,7 +127,7 @@ pub(crate) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
 }
 
 /// Returns the server's settings that the web UI needs.
-pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(crate) async fn web_ui(State(api): State<Api>) -> Result<Response, ApiError> {
     let Naming { calls, latency, unit_ns, service, span_name, kind, status, .. } =
         &api.storage().naming;
     let WebUiSettings { otlp_http_port, otlp_grpc_port, trace_url, logs_url } =

@@ -15,7 +15,7 @@ use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 use crate::state::Storage;
 
-/// The response: Prometheus's fields, and our own ones in `tributary`.
+/// The response of `status/tsdb`: Prometheus's fields, and our own in `tributary`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Status {
@@ -57,7 +57,7 @@ struct TenantStatus {
     bytes: u64,
 }
 
-/// The sizes on this core.
+/// The sizes of the store on this core, in bytes.
 #[derive(Serialize)]
 struct StoreBytes {
     head: u64,
@@ -68,12 +68,12 @@ struct StoreBytes {
 
 const DEFAULT_LIMIT: usize = 10;
 const MAX_LIMIT: usize = 10_000;
-/// Number of values of each label that shards return at least, so that values in several shards are
-/// counted once.
+/// The fewest values of each label that a shard is asked for, whatever the request's `limit`. With
+/// that many, a value that is in several shards is counted once.
 const MIN_VALUES: usize = 1_000;
 
 pub(crate) async fn status(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let limit = limit_of_rows(&parameters)?;
+    let limit = row_limit(&parameters)?;
     let (mut status, warnings) = read_status(api.storage(), api.tenant(), limit).await?;
     if !api.is_operator() {
         status.tributary.tenants.retain(|name, _| name == api.tenant().as_str());
@@ -82,7 +82,7 @@ pub(crate) async fn status(api: TenantApi, parameters: Parameters) -> Result<Res
     success(status, &warnings, &[])
 }
 
-pub(crate) fn limit_of_rows(parameters: &Parameters) -> Result<usize, ApiError> {
+pub(crate) fn row_limit(parameters: &Parameters) -> Result<usize, ApiError> {
     match parameters.get("limit").map(str::parse) {
         None => Ok(DEFAULT_LIMIT),
         Some(Ok(limit)) if (1..=MAX_LIMIT).contains(&limit) => Ok(limit),
@@ -113,8 +113,12 @@ async fn read_status(
             status.samples += part.samples;
             status.bytes += part.bytes;
         }
-        shard.groups.iter().for_each(|groups| counts.add_groups(groups));
-        shard.series.iter().for_each(|series| counts.add_series(series));
+        if let Some(groups) = &shard.groups {
+            counts.add_groups(groups);
+        }
+        if let Some(series) = &shard.series {
+            counts.add_series(series);
+        }
     }
     let counted = shards.iter().flat_map(|shard| shard.groups.iter().chain(&shard.series));
     let first = counted.filter_map(|cardinality| cardinality.day_ms).min();

@@ -47,13 +47,15 @@ pub(crate) struct Admitted {
 }
 
 impl Admitted {
-    /// A large query gives its running slot back, since large queries have slots of their own.
+    /// Releases the running slot. A large query calls this, since large queries have slots of their
+    /// own.
     pub(crate) fn release_slot(&self) {
         drop(self.running.lock().take());
     }
 }
 
-/// Held by the work itself, which may outlast its request until it next yields.
+/// The slots of a running request, which are released when this is dropped. The work itself holds
+/// it, since the work may outlast its request until it next yields.
 pub(super) struct Running {
     pub(super) admitted: Admitted,
     account: Arc<Account>,
@@ -99,8 +101,8 @@ impl Admission {
         Ok(QueueSlot { tenant: tenant.clone(), memory: CountedQuery::start(budget), _held: slot })
     }
 
-    /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be
-    /// waiting for the lock.
+    /// Waits until a queued request has a running slot. A request with the memory lock goes ahead
+    /// of its tenant's others, since other tenants may be waiting for the lock.
     pub(super) async fn wait_to_run(&self, slot: &QueueSlot) -> Running {
         let tenant = &slot.tenant;
         let acquire = async |slots: &Budget<Tenant>, share| {
@@ -113,7 +115,7 @@ impl Admission {
         let limit = self.access.tenant_registry().limits(tenant).concurrent_queries;
         let own = limit.map_or(Share::All, |limit| Share::AtMost(limit as usize));
         let tenant_slot = acquire(&self.per_tenant, own).await;
-        let share = limit.map_or_else(|| self.access.share(tenant), |_| Share::All);
+        let share = if limit.is_some() { Share::All } else { self.access.share(tenant) };
         let running = Arc::new(Mutex::new(Some(acquire(&self.running, share).await)));
         let account = self.access.account(tenant);
         account.running_queries.add(1);

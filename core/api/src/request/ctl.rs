@@ -12,7 +12,8 @@ use super::tenant_api::TenantApi;
 use crate::state::Api;
 
 impl Api {
-    /// The error is a message for the user.
+    /// Runs a request of `tributary ctl` under admission control, and records it if it is slow. The
+    /// error is a message for the user.
     pub(crate) async fn serve_ctl<T: Send + 'static, F>(
         &self,
         tenant: &Tenant,

@@ -14,8 +14,8 @@ use super::pieces::in_pieces;
 
 const START: &str = r#"{"status":"success","data":"#;
 
-/// A response that is written at once. If its size grows with a tenant's series, use
-/// [`success_in_pieces`].
+/// Builds a successful response whose whole body is serialised at once. If its size grows with a
+/// tenant's series, use [`success_in_pieces`].
 pub(crate) fn success(
     data: impl Serialize,
     warnings: &[String],
@@ -33,12 +33,13 @@ pub(crate) fn success(
     Ok(json_response(body.0.into()))
 }
 
-/// A response whose `data` consists of `open`, of what `write` appends for each item, and of
-/// `close`.
+/// Builds a successful response that is streamed as the client reads it. Its `data` consists of
+/// `open`, of what `write` appends for each item, and of `close`.
 pub(crate) fn success_in_pieces<T: 'static>(
-    (open, close): (&str, &str),
+    open: &str,
     items: impl Iterator<Item = T> + Send + 'static,
     write: impl FnMut(T, &mut Vec<u8>) + Send + 'static,
+    close: &str,
     warnings: &[String],
     infos: &[String],
 ) -> Response {
@@ -60,7 +61,7 @@ pub(crate) fn success_list<T: Send + 'static>(
         }
         write(&item, out);
     };
-    success_in_pieces(("[", "]"), items.into_iter().enumerate(), write_item, warnings, infos)
+    success_in_pieces("[", items.into_iter().enumerate(), write_item, "]", warnings, infos)
 }
 
 /// Appends a value whose serialisation cannot fail.
@@ -76,7 +77,7 @@ pub(crate) fn truncate<T>(items: &mut Vec<T>, limit: usize, warnings: &mut Vec<S
     }
 }
 
-/// Appends what follows the `data`.
+/// Appends the end of the envelope after its `data`: the warnings, the infos and the closing brace.
 fn write_end(warnings: &[String], infos: &[String], out: &mut Vec<u8>) {
     for (key, texts) in [(r#","warnings":"#, warnings), (r#","infos":"#, infos)] {
         if !texts.is_empty() {

@@ -30,7 +30,7 @@ pub(crate) enum ApiErrorKind {
     Internal,
 }
 
-/// When a tenant with too many queries may try again, in seconds.
+/// The `Retry-After` of a response to a tenant with too many queries, in seconds.
 pub(crate) const RETRY_AFTER_S: u64 = 1;
 /// Maximum length of an error message. Messages may quote the request, which may be long.
 const MAX_MESSAGE_BYTES: usize = 2_000;

@@ -9,7 +9,7 @@ pub(crate) mod error;
 pub(crate) mod origin;
 pub(crate) mod params;
 pub(crate) mod pieces;
+pub(crate) mod response_cache;
 pub(crate) mod sending;
-pub(crate) mod shared_answers;
 pub(crate) mod tenant_api;
 pub(crate) mod units;

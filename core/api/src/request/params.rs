@@ -63,8 +63,8 @@ impl FromRequest<Api> for Parameters {
     }
 }
 
-/// The parameter `timeout`, which also limits the wait for admission. The handler reports an
-/// invalid one.
+/// Returns the request's parameter `timeout`, which also limits the wait for admission. It is
+/// `None` if the parameter is missing or invalid, which the handler reports.
 pub(crate) fn asked_timeout(head: &Parts, form: &[u8]) -> Option<Duration> {
     let (_, text) = pairs_before_admission(head, form).find(|(name, _)| name == "timeout")?;
     units::positive_duration("timeout", &text).ok()
@@ -72,7 +72,8 @@ pub(crate) fn asked_timeout(head: &Parts, form: &[u8]) -> Option<Duration> {
 
 /// Describes a request for the log of slow queries. Invalid parameters are left out.
 pub(crate) fn describe(head: &Parts, form: &[u8]) -> QueryDescription {
-    let pairs = Vec::from_iter(pairs_before_admission(head, form).take(Limit::PARAMETERS.allowed));
+    let pairs: Vec<_> =
+        pairs_before_admission(head, form).take(Limit::PARAMETERS.allowed).collect();
     let first_of = |names: &[&str]| {
         pairs.iter().find(|(name, _)| names.contains(&&**name)).map(|(_, value)| &**value)
     };
@@ -97,8 +98,8 @@ fn with_selection(path: &str, pairs: &[(Cow<'_, str>, Cow<'_, str>)]) -> String 
     text
 }
 
-/// The parameters that are read outside of the workers. A form that is larger than any query is not
-/// searched.
+/// Returns the parameters of a request for the code that runs before admission, outside of the
+/// workers. It skips a form or URL that is larger than any query.
 fn pairs_before_admission<'a>(
     head: &'a Parts,
     form: &'a [u8],
@@ -109,7 +110,8 @@ fn pairs_before_admission<'a>(
         .flat_map(form_urlencoded::parse)
 }
 
-/// The bytes of a request's form. Bodies of other types are ignored.
+/// Reads the body of a POST request if it is a form, within the time `limit`. For other requests
+/// the result is empty.
 pub(crate) async fn read_form(
     head: &Parts,
     body: Body,

@@ -25,8 +25,9 @@ use crate::workers::Workers;
 /// aborted as soon as another tenant needs the lock.
 const SLOW_CLIENT: Duration = Duration::from_secs(10);
 
-/// The pieces of the body are written on the `workers`. `limit` is the time for all of them. The
-/// query ends with the last piece.
+/// Streams a large response, and holds its query's queue slot and memory until the last piece is
+/// sent. A small response is returned unchanged. The pieces are written on the `workers`, and
+/// `limit` is the time for all of them.
 pub(super) async fn send_holding(
     slot: QueueSlot,
     query: WatchedQuery,
@@ -75,7 +76,7 @@ struct Sending {
     unsent: Bytes,
     _span: Span,
     _query: WatchedQuery,
-    /// It is dropped last, so the next query finds the memory free.
+    /// The request's queue slot. It is dropped last, so the next query finds the memory free.
     slot: QueueSlot,
 }
 

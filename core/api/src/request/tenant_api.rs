@@ -20,9 +20,11 @@ pub(crate) struct TenantApi {
 
 impl TenantApi {
     pub(crate) fn new(api: Api, caller: Caller) -> Self {
-        let tenants = Some(caller.listed.clone()).filter(|listed| !listed.is_empty());
-        let several =
-            tenants.map(|tenants| SeveralTenants { source: api.shared_source(), tenants });
+        let several = if caller.listed.is_empty() {
+            None
+        } else {
+            Some(SeveralTenants { source: api.shared_source(), tenants: caller.listed.clone() })
+        };
         TenantApi { api, caller, several }
     }
 

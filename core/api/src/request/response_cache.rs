@@ -22,24 +22,26 @@ use tributary_access::{Access, Caller};
 use tributary_model::Tenant;
 
 const MAX_AGE: Duration = Duration::from_secs(60);
-/// The size of one response after compression, and of all of them with their URLs, in bytes.
+/// The maximum size of one cached response after compression, in bytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
+/// The capacity of the cache in bytes, for all responses with their URLs. One tenant may use a
+/// quarter of it.
 const MAX_BYTES: usize = 64 << 20;
-/// The overhead in bytes that each response is charged, which limits their number. A tenant gets a
-/// quarter of all bytes.
-const PLACE_BYTES: usize = 8 << 10;
+/// The overhead in bytes that each entry is charged, which limits the number of entries.
+const ENTRY_OVERHEAD_BYTES: usize = 8 << 10;
 
 #[derive(Clone)]
-pub(crate) struct SharedAnswers {
+pub(crate) struct ResponseCache {
     access: Arc<Access>,
-    slots: Arc<Mutex<HashMap<Question, Arc<OnceCell<Answer>>>>>,
+    slots: Arc<Mutex<HashMap<CacheKey, Arc<OnceCell<CachedResponse>>>>>,
 }
 
-/// All that a response depends on.
+/// The key of a cached response: everything that the response depends on.
 #[derive(PartialEq, Eq, Hash)]
-struct Question {
+struct CacheKey {
     tenant: Tenant,
-    /// A tenant can be deleted, and another one can get its name.
+    /// The version of the tenant registry. It is part of the key because a tenant can be deleted,
+    /// and another one can get its name.
     registry_version: u64,
     listed: Vec<Tenant>,
     is_operator: bool,
@@ -48,40 +50,41 @@ struct Question {
     max_age: Duration,
 }
 
-struct Answer {
+struct CachedResponse {
     finished: Instant,
-    /// `None` if it is too large.
+    /// The head and the body of the response, or `None` if it is too large to cache.
     response: Option<(response::Parts, Bytes)>,
 }
 
 pub(crate) async fn share(
-    State(answers): State<SharedAnswers>,
+    State(cache): State<ResponseCache>,
     request: Request,
     next: Next,
 ) -> Response {
-    let Some(place) = answers.slot_of(&request) else { return next.run(request).await };
-    let mut unanswered = Some((request, next));
+    let Some(slot) = cache.slot_for(&request) else { return next.run(request).await };
+    let mut unhandled = Some((request, next));
     let mut own = None;
     let compute = async || {
-        let (request, next) = unanswered.take().expect("it is computed at most once");
+        let (request, next) = unhandled.take().expect("it is computed at most once");
         let (response, copy) = copy_if_small(next.run(request).await).await;
         own = Some(response);
-        Answer { finished: Instant::now(), response: copy }
+        CachedResponse { finished: Instant::now(), response: copy }
     };
-    match (&place.get_or_init(compute).await.response, unanswered) {
+    match (&slot.get_or_init(compute).await.response, unhandled) {
         (_, None) => own.expect("it was computed for this request"),
         (Some((head, body)), _) => Response::from_parts(head.clone(), body.clone().into()),
         (None, Some((request, next))) => next.run(request).await,
     }
 }
 
-impl SharedAnswers {
+impl ResponseCache {
     pub(crate) fn new(access: Arc<Access>) -> Self {
-        SharedAnswers { access, slots: Arc::default() }
+        ResponseCache { access, slots: Arc::default() }
     }
 
-    /// `None` if the request does not share, or if the cache is full.
-    fn slot_of(&self, request: &Request) -> Option<Arc<OnceCell<Answer>>> {
+    /// Returns the cache slot of a request, and creates it if there is no current one. Returns
+    /// `None` if the request does not ask for caching, or if the cache is full.
+    fn slot_for(&self, request: &Request) -> Option<Arc<OnceCell<CachedResponse>>> {
         let headers = request.headers();
         let uri = request.uri();
         let seconds = headers
@@ -97,7 +100,7 @@ impl SharedAnswers {
         }
         let Caller { tenant, is_operator, listed, .. } =
             request.extensions().get::<Caller>().cloned()?;
-        let question = Question {
+        let key = CacheKey {
             tenant,
             registry_version: self.access.tenant_registry().version,
             listed,
@@ -109,31 +112,37 @@ impl SharedAnswers {
             max_age,
         };
         // An error is shared only with the requests that have waited for it.
-        let is_current = |question: &Question, place: &Arc<OnceCell<Answer>>| match place.get() {
-            Some(Answer { response: Some((head, _)), .. }) if !head.status.is_success() => false,
-            Some(answer) => answer.finished.elapsed() < question.max_age,
-            None => Arc::strong_count(place) > 1,
+        let is_current = |key: &CacheKey, slot: &Arc<OnceCell<CachedResponse>>| match slot.get() {
+            Some(CachedResponse { response: Some((head, _)), .. }) if !head.status.is_success() => {
+                false
+            }
+            Some(cached) => cached.finished.elapsed() < key.max_age,
+            None => Arc::strong_count(slot) > 1,
         };
-        let mut all = self.slots.lock();
-        if let Some(place) = all.get(&question).filter(|place| is_current(&question, place)) {
-            return Some(place.clone());
+        let mut slots = self.slots.lock();
+        if let Some(slot) = slots.get(&key).filter(|slot| is_current(&key, slot)) {
+            return Some(slot.clone());
         }
-        all.retain(|question, place| is_current(question, place));
-        let bytes = |(question, place): (&Question, &Arc<OnceCell<Answer>>)| {
+        slots.retain(|key, slot| is_current(key, slot));
+        let bytes = |(key, slot): (&CacheKey, &Arc<OnceCell<CachedResponse>>)| {
             // A response that is being computed may still become as large as any.
-            let body_bytes = place.get().map_or(MAX_RESPONSE_BYTES, |answer| {
-                answer.response.as_ref().map_or(0, |(_, body)| body.len())
+            let body_bytes = slot.get().map_or(MAX_RESPONSE_BYTES, |cached| {
+                cached.response.as_ref().map_or(0, |(_, body)| body.len())
             });
-            PLACE_BYTES + question.uri.len() + question.encodings.len() + body_bytes
+            ENTRY_OVERHEAD_BYTES + key.uri.len() + key.encodings.len() + body_bytes
         };
-        let of_tenant = all.iter().filter(|(other, _)| other.tenant == question.tenant);
-        let has_capacity = of_tenant.map(bytes).sum::<usize>() < MAX_BYTES / 4
-            && all.iter().map(bytes).sum::<usize>() < MAX_BYTES;
-        has_capacity.then(|| all.entry(question).insert_entry(Arc::default()).get().clone())
+        let tenant_slots = slots.iter().filter(|(other, _)| other.tenant == key.tenant);
+        let has_capacity = tenant_slots.map(bytes).sum::<usize>() < MAX_BYTES / 4
+            && slots.iter().map(bytes).sum::<usize>() < MAX_BYTES;
+        if !has_capacity {
+            return None;
+        }
+        Some(slots.entry(key).insert_entry(Arc::default()).get().clone())
     }
 }
 
-/// Returns the response, and its copy. A large one is streamed on.
+/// Returns a response together with a copy for the cache. A large response has no copy, and goes on
+/// being streamed.
 async fn copy_if_small(response: Response) -> (Response, Option<(response::Parts, Bytes)>) {
     let (head, body) = response.into_parts();
     let mut rest = body.into_data_stream();
@@ -177,7 +186,7 @@ mod tests {
         };
         let router = Router::new().route("/api/v1/query", get(handler));
         let access = Arc::<Access>::default();
-        let router = router.layer(from_fn_with_state(SharedAnswers::new(access.clone()), share));
+        let router = router.layer(from_fn_with_state(ResponseCache::new(access.clone()), share));
         // The number of the computation, and the length of the response.
         let ask = async |tenant: &str, query: &str, max_age: u32| {
             let request = Request::get(format!("/api/v1/query?{query}"))
