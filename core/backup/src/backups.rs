@@ -15,7 +15,7 @@ use tributary_runtime::{Backoff, Counter, Metric, metric_specs};
 
 use crate::error::{BackupError, Result};
 use crate::listing::{BackupListing, RestorablePeriod};
-use crate::objects::bucket::Bucket;
+use crate::objects::bucket::{Bucket, BucketSize};
 use crate::objects::names::MANIFESTS;
 use crate::objects::retention::{Retention, daily_moments, earliest_ms};
 use crate::options::Options;
@@ -37,8 +37,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOG_EVERY: Duration = Duration::from_secs(300);
 
-/// The longest text of an error in the cluster status, in characters. A proxy may respond with a
-/// whole web page.
+/// The maximum length of an error text in the cluster status, in characters. It is limited because
+/// a proxy may respond with a whole web page.
 const MAX_PROBLEM_CHARACTERS: usize = 600;
 
 metric_specs! {
@@ -59,7 +59,7 @@ pub struct Backups {
     uploader: Option<Uploader>,
     started_ms: i64,
     failures: Counter,
-    /// Why each task has last failed, as long as it does.
+    /// The last error of each task that is currently failing, by the task's name.
     problems: Mutex<BTreeMap<&'static str, String>>,
 }
 
@@ -93,7 +93,8 @@ impl Backups {
         })
     }
 
-    /// Why a task of the backup fails on this core, as long as one does.
+    /// Describes the error of a backup task that is currently failing on this core, or returns
+    /// `None` if all work.
     pub fn problem(&self) -> Option<String> {
         self.problems
             .lock()
@@ -175,10 +176,8 @@ impl Backups {
             let (uploader, id) = self.connect().await?;
             let round = self.cluster.latest_metadata().await?.backup.tables_round + 1;
             let request = uploader.record(id, BackupChange::RequestTables { round });
-            self.cluster
-                .audited(AuditEvent::new("backup.create", ""), request)
-                .await?
-                .map(|()| round)
+            self.cluster.audited(AuditEvent::new("backup.create", ""), request).await??;
+            Ok(round)
         })
     }
 
@@ -188,14 +187,12 @@ impl Backups {
             let (uploader, id) = self.connect().await?;
             let round = self.cluster.latest_metadata().await?.backup.verification.round + 1;
             let request = uploader.record(id, BackupChange::RequestVerification { round });
-            self.cluster
-                .audited(AuditEvent::new("backup.verify", ""), request)
-                .await?
-                .map(|()| round)
+            self.cluster.audited(AuditEvent::new("backup.verify", ""), request).await??;
+            Ok(round)
         })
     }
 
-    /// Gives the state of the surviving cores its new generation.
+    /// Assigns a new generation to the state from which the surviving cores restart their cluster.
     pub async fn begin_generation(&self, state: &mut RestoredState) -> Result<()> {
         if let Some(bucket) = self.bucket() {
             return Box::pin(take_over(bucket, state)).await;
@@ -212,7 +209,7 @@ impl Backups {
             let (Uploader { bucket, options, .. }, _) = self.connect().await?;
             let state = self.cluster.metadata();
             let manifests = bucket.names(MANIFESTS).await?;
-            let (objects, bytes) = bucket.size().await?;
+            let BucketSize { objects, bytes } = bucket.size().await?;
             let retention = Retention::new(options, self.cluster.now_ms());
             let from_ms =
                 earliest_ms(&manifests).unwrap_or(i64::MAX).max(retention.point_in_time_ms);
@@ -243,11 +240,10 @@ impl Backups {
         })
     }
 
-    /// A cluster without a backup has no such metrics.
+    /// Returns the metrics of the backup. A cluster without a backup has none.
     pub fn collect(&self) -> Vec<Metric> {
-        let (Some(bucket), state) = (self.bucket(), self.cluster.metadata()) else {
-            return Vec::new();
-        };
+        let Some(bucket) = self.bucket() else { return Vec::new() };
+        let state = self.cluster.metadata();
         let backup = &state.backup;
         // A shard that is not in the backup lags since the backup, or else this process, began.
         let began_ms = if backup.id == 0 { self.started_ms } else { backup.began_ms };
@@ -282,7 +278,8 @@ struct Task<'a> {
 }
 
 impl Task<'_> {
-    /// A round that succeeds returns the time from its beginning to that of the next one.
+    /// Records the outcome of a round, and sleeps until the next one. A round that succeeds returns
+    /// the interval from its beginning to that of the next. After a failure, the backoff applies.
     async fn back_off_after(&mut self, round: Result<Duration>) {
         let backups = self.backups;
         let name = self.name;
@@ -296,9 +293,8 @@ impl Task<'_> {
             }
             Err(error) => {
                 backups.failures.add(1);
-                let text = Vec::from_iter(error.to_string().split_whitespace().map(str::to_owned))
-                    .join(" ");
-                let problem = String::from_iter(text.chars().take(MAX_PROBLEM_CHARACTERS));
+                let text = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+                let problem: String = text.chars().take(MAX_PROBLEM_CHARACTERS).collect();
                 let is_new = backups.problems.lock().insert(name, problem.clone()).is_none();
                 if is_new || Instant::now() >= self.log_at {
                     warn!("this core cannot {name}, and keeps trying: {problem}");

@@ -99,7 +99,8 @@ impl BackupError {
     }
 }
 
-/// Returns `None` for an object that is damaged or missing.
+/// Converts the result of reading an object into `None` if the object is damaged or missing. Other
+/// errors are passed on.
 pub(crate) fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(BackupError::Damaged { .. }) => Ok(None),

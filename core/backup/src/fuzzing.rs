@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tributary_proto::{ShardId, Timeline};
 
-use crate::objects::log_object::{self, Run};
+use crate::objects::log_object::{self, LogSection};
 use crate::objects::log_tail::LogTail;
 use crate::objects::metadata_object;
 use crate::objects::names::{LogName, ManifestName, ObjectName, RestoreName};
@@ -21,23 +21,26 @@ pub fn check(bytes: &[u8]) {
     let _ = (LogName::parse(&text), ManifestName::parse(&text), RestoreName::parse(&text));
     let _ = (metadata_object::decode(bytes), serde_json::from_slice::<RestoreRecord>(bytes));
     let _ = log_object::decode_index(bytes);
-    let Ok(runs) = log_object::decode_checked(&Bytes::copy_from_slice(bytes)) else { return };
-    let object = log_object::encode(&runs, EVERY);
-    assert_eq!(log_object::decode(&object).as_ref(), Some(&runs));
-    assert_eq!(log_object::decode_index(&object).map(|index| index.ranges.len()), Some(runs.len()));
+    let Ok(sections) = log_object::decode_checked(&Bytes::copy_from_slice(bytes)) else { return };
+    let object = log_object::encode(&sections, EVERY);
+    assert_eq!(log_object::decode(&object).as_ref(), Some(&sections));
+    assert_eq!(
+        log_object::decode_index(&object).map(|index| index.ranges.len()),
+        Some(sections.len())
+    );
     let mut tail = LogTail::new(Timeline(0), 2..6);
-    let records: usize = runs.into_iter().map(|run| tail.offer(run).len()).sum();
+    let records: usize = sections.into_iter().map(|section| tail.offer(section).len()).sum();
     assert_eq!(tail.is_complete(), records == 4);
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let run = |first| Run {
+    let section = |first| LogSection {
         shard: ShardId(0),
         timeline: Timeline(0),
         first,
         records: vec!["entry".into(); 3],
     };
-    let object = log_object::encode(&[run(4), run(1)], EVERY);
+    let object = log_object::encode(&[section(4), section(1)], EVERY);
     vec![
         MANIFEST.into(),
         object[..object.len() - size_of::<u64>()].into(),

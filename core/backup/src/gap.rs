@@ -6,20 +6,20 @@ use tributary_metadata::{DataLoss, LossCause};
 use tributary_model::rfc3339;
 use tributary_proto::ShardId;
 
-use crate::objects::selection::Chains;
+use crate::objects::chain::Chains;
 
 /// The most shards that a message names.
 const MAX_NAMED_SHARDS: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gap {
-    /// These shards have no intact tables.
+    /// The listed shards have no intact tables.
     Tables { shards: Vec<ShardId> },
-    /// The log of these shards is interrupted. All of them can be restored up to the time.
+    /// The log of the listed shards is interrupted. All of them can be restored up to `after_ms`.
     Log { shards: Vec<ShardId>, after_ms: i64 },
-    /// The cluster metadata is from this time, since later objects are damaged.
+    /// The cluster metadata can only be restored as of `after_ms`, since later objects are damaged.
     Metadata { after_ms: i64 },
-    /// The cluster was restored at this time, and has had another backup since.
+    /// The cluster was restored at `after_ms`, and has uploaded to the backup at `url` since.
     LaterBackup { url: String, after_ms: i64 },
 }
 
@@ -29,20 +29,23 @@ impl Gap {
             shards.partition(|shard| chains.contains_key(shard));
         shards.retain(|shard| chains[shard].has_gap());
         let after_ms = shards.iter().map(|shard| chains[shard].time_ms).min();
-        let of_tables =
-            (!without_tables.is_empty()).then_some(Gap::Tables { shards: without_tables });
-        of_tables
-            .into_iter()
-            .chain(after_ms.map(|after_ms| Gap::Log { shards, after_ms }))
-            .collect()
+        let mut gaps = Vec::new();
+        if !without_tables.is_empty() {
+            gaps.push(Gap::Tables { shards: without_tables });
+        }
+        if let Some(after_ms) = after_ms {
+            gaps.push(Gap::Log { shards, after_ms });
+        }
+        gaps
     }
 
     pub(crate) fn affects(&self, shard: ShardId) -> bool {
         matches!(self, Gap::Tables { shards } | Gap::Log { shards, .. } if shards.contains(&shard))
     }
 
-    /// The data that a cluster with so many shards lacks, if it goes on despite this gap.
-    pub(crate) fn loss(&self, all_shards: u16, now_ms: i64) -> Option<DataLoss> {
+    /// Returns the data that a cluster loses if it goes on despite this gap, or `None` if the gap
+    /// is only in the cluster metadata.
+    pub(crate) fn loss(&self, shard_count: u16, now_ms: i64) -> Option<DataLoss> {
         let loss = |after_ms, shards: Vec<u16>| {
             Some(DataLoss::after(LossCause::IncompleteBackup, after_ms, now_ms, shards))
         };
@@ -50,13 +53,13 @@ impl Gap {
         match self {
             Gap::Tables { shards } => loss(0, numbers(shards)),
             Gap::Log { shards, after_ms } => loss(*after_ms, numbers(shards)),
-            Gap::LaterBackup { after_ms, .. } => loss(*after_ms, (0..all_shards).collect()),
+            Gap::LaterBackup { after_ms, .. } => loss(*after_ms, (0..shard_count).collect()),
             Gap::Metadata { .. } => None,
         }
     }
 
     pub(crate) fn describe_all(gaps: &[Gap]) -> String {
-        Vec::from_iter(gaps.iter().map(Gap::to_string)).join("; ")
+        gaps.iter().map(Gap::to_string).collect::<Vec<_>>().join("; ")
     }
 }
 
@@ -87,11 +90,12 @@ impl fmt::Display for Gap {
 }
 
 fn name_shards(shards: &[ShardId]) -> String {
-    let numbers = shards.iter().take(MAX_NAMED_SHARDS).map(|shard| shard.0.to_string());
-    let numbers = Vec::from_iter(numbers).join(", ");
+    let numbers: Vec<_> =
+        shards.iter().take(MAX_NAMED_SHARDS).map(|shard| shard.0.to_string()).collect();
+    let numbers = numbers.join(", ");
     match shards.len() {
         1 => format!("shard {numbers}"),
         0..=MAX_NAMED_SHARDS => format!("the shards {numbers}"),
-        all => format!("the shards {numbers} and {} more", all - MAX_NAMED_SHARDS),
+        count => format!("the shards {numbers} and {} more", count - MAX_NAMED_SHARDS),
     }
 }

@@ -1,10 +1,11 @@
 //! What a backup holds, as an operator sees it.
 
 pub struct BackupListing {
-    /// The oldest period comes first.
+    /// The periods that can be restored, with the oldest first.
     pub periods: Vec<RestorablePeriod>,
-    /// The size and the number of all objects.
+    /// The total size of all objects in the bucket.
     pub bytes: u64,
+    /// The number of objects in the bucket.
     pub objects: u64,
 }
 

@@ -8,9 +8,9 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 pub struct Options {
     /// The time between two uploads of the log.
     pub every: Duration,
-    /// Any moment of this last period can be restored.
+    /// How far back any point in time can be restored.
     pub point_in_time: Duration,
-    /// One moment of each day of this last period can be restored.
+    /// How far back one backup of each day can be restored.
     pub daily: Duration,
 }
 

@@ -17,7 +17,7 @@ use tributary_runtime::{Backoff, Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
 
 use super::key::{EncryptionKeys, encrypt};
-use super::log_object::{self, LogIndex, Run};
+use super::log_object::{self, LogIndex, LogSection};
 use super::names::{
     GenerationName, LOG, LogName, METADATA, ManifestName, ObjectName, RESTORES, RestoreName,
     StateName, TableName,
@@ -39,7 +39,8 @@ const MAX_OBJECT_BYTES: u64 = 1 << 30;
 /// round trips count.
 pub(crate) const SMALL_READS: usize = 32;
 
-/// The first bytes of a log object, which have the index of some 300 shards, and that of any number.
+/// How many bytes of a log object are read to get its index, in two attempts. The first size holds
+/// the index of some 300 shards, and the second that of any number.
 const INDEX_BYTES: [u64; 2] = [4 << 10, 2 << 20];
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
@@ -48,7 +49,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// The number of names in one response to a listing or in one request to delete, on S3.
 const PAGE: u64 = 1000;
 
-/// A place in object storage for the backup of one cluster.
+/// A location in object storage that holds the backup of one cluster.
 #[derive(Clone)]
 pub struct Bucket {
     pub(crate) url: String,
@@ -67,6 +68,12 @@ pub(crate) struct Marker {
     pub(crate) id: u64,
 }
 
+/// The number and the total size of all objects in a bucket.
+pub(crate) struct BucketSize {
+    pub(crate) objects: u64,
+    pub(crate) bytes: u64,
+}
+
 metrics! {
     #[derive(Default)]
     pub(crate) struct Usage {
@@ -82,15 +89,17 @@ metrics! {
     }
 }
 
-/// The owner of the bucket.
+/// Creating a bucket, and checking which cluster owns it.
 impl Bucket {
-    /// `url` names the root of `store` in messages and in the cluster status.
+    /// Creates a bucket over an object store. `url` names the root of `store` in messages and in
+    /// the cluster status.
     pub fn new(url: String, store: Arc<dyn ObjectStore>, keys: EncryptionKeys) -> Self {
         Bucket { url, store, keys, usage: Arc::default(), retry_timeout: Duration::ZERO }
     }
 
-    /// Returns a copy of this bucket that repeats a failing request for so long. A restore must not
-    /// lose its progress to an error, while the uploads report it and repeat their round.
+    /// Returns a copy of this bucket that retries a failing request for up to `retry_timeout`. A
+    /// restore must not lose its progress to an error, while the uploads report it and repeat their
+    /// round.
     pub(crate) fn retrying_for(&self, retry_timeout: Duration) -> Self {
         Bucket { retry_timeout, ..self.clone() }
     }
@@ -99,7 +108,8 @@ impl Bucket {
         &self.url
     }
 
-    /// Returns `None` if the bucket holds no backup, and an error if this build cannot read it.
+    /// Reads the marker that identifies the backup. Returns `None` if the bucket holds no backup,
+    /// and an error if this build cannot read its format.
     pub(crate) async fn marker(&self) -> Result<Option<Marker>> {
         let Some(text) = self.get(MARKER).await? else { return Ok(None) };
         let marker: Marker =
@@ -112,7 +122,8 @@ impl Bucket {
         }
     }
 
-    /// Makes an empty bucket that of a cluster, or checks that it is. Returns the id of the backup.
+    /// Claims an empty bucket for a cluster, or checks that the cluster already owns it. Returns
+    /// the id of the backup.
     pub(crate) async fn claim(&self, cluster: &str) -> Result<u64> {
         let mut marker = self.marker().await?;
         if marker.is_none() {
@@ -171,7 +182,7 @@ impl Bucket {
 
     pub(crate) async fn table(&self, name: TableName) -> Result<Bytes> {
         let is_intact = |bytes: &Bytes| FileSum::of(String::new(), bytes).hash == name.hash;
-        self.read(name, |bytes| Some(bytes).filter(is_intact)).await
+        self.read(name, |bytes| is_intact(&bytes).then_some(bytes)).await
     }
 
     /// The log objects between two times, both included, with their sizes. The oldest comes first.
@@ -191,7 +202,7 @@ impl Bucket {
     pub(crate) fn read_log(
         &self,
         names: Vec<LogName>,
-    ) -> impl Stream<Item = (LogName, Result<Vec<Run>>)> + '_ {
+    ) -> impl Stream<Item = (LogName, Result<Vec<LogSection>>)> + '_ {
         let decode =
             |object: Bytes| off_runtime_if_large(object.len(), || log_object::decode(&object));
         stream::iter(names)
@@ -199,7 +210,8 @@ impl Bucket {
             .buffered(SMALL_READS)
     }
 
-    /// Reads only the beginning of a log object of this size.
+    /// Reads the index of a log object, without downloading the rest. `bytes` is the size of the
+    /// object.
     pub(crate) async fn log_index(&self, name: LogName, bytes: u64) -> Result<LogIndex> {
         // Servers refuse an empty range.
         if bytes > 0 {
@@ -277,18 +289,21 @@ impl Bucket {
         Ok(self.list(folder).await?.into_iter().map(|(name, _)| name).collect())
     }
 
-    /// The number of all objects, and their size in bytes.
-    pub(crate) async fn size(&self) -> Result<(u64, u64)> {
-        let add =
-            async |(objects, bytes), object: ObjectMeta| Ok((objects + 1, bytes + object.size));
-        let size = self.store.list(None).try_fold((0, 0), add).await?;
-        self.usage.lists.add(size.0 / PAGE + 1);
+    /// Counts and measures all objects, by listing the whole bucket.
+    pub(crate) async fn size(&self) -> Result<BucketSize> {
+        let mut size = BucketSize { objects: 0, bytes: 0 };
+        let mut listing = self.store.list(None);
+        while let Some(object) = listing.try_next().await? {
+            size.objects += 1;
+            size.bytes += object.size;
+        }
+        self.usage.lists.add(size.objects / PAGE + 1);
         Ok(size)
     }
 
     pub(crate) async fn delete<N: ObjectName>(&self, names: Vec<N>) -> Result<()> {
         self.usage.deletes.add((names.len() as u64).div_ceil(PAGE));
-        let paths = Vec::from_iter(names.into_iter().map(|name| Ok(path(name))));
+        let paths: Vec<_> = names.into_iter().map(|name| Ok(path(name))).collect();
         let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());
         while let Some(outcome) = deleted.next().await {
             match outcome {
@@ -350,11 +365,10 @@ impl Bucket {
     ) -> Result<Vec<(N, ObjectMeta)>> {
         let objects: Vec<ObjectMeta> = self.retry(|| list().try_collect()).await?;
         self.usage.lists.add(objects.len() as u64 / PAGE + 1);
-        let mut named = Vec::from_iter(
-            objects
-                .into_iter()
-                .filter_map(|object| Some((N::parse(object.location.as_ref())?, object))),
-        );
+        let mut named: Vec<_> = objects
+            .into_iter()
+            .filter_map(|object| Some((N::parse(object.location.as_ref())?, object)))
+            .collect();
         named.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok(named)
     }

@@ -1,20 +1,27 @@
 //! How far the tables and the log of one shard lead. No IO.
 
-use tributary_proto::Timeline;
+use std::collections::BTreeMap;
+
+use tributary_proto::{ShardId, Timeline};
 
 use super::log_object::EntryRange;
 use super::log_tail::LogTail;
 use super::names::ManifestName;
+
+/// The chains of the shards that have intact tables.
+pub(crate) type Chains = BTreeMap<ShardId, Chain>;
 
 /// A **backup chain**: the tables of a shard, and the log that continues them without a gap.
 #[derive(Clone, Debug)]
 pub(crate) struct Chain {
     pub(crate) tables: ManifestName,
     pub(crate) table_bytes: u64,
-    /// The shard's newest tables. They are the same, unless some of their files are missing.
+    /// The manifest of the shard's newest tables. It equals `tables`, unless some of the newest
+    /// tables' files are missing.
     pub(crate) newest_tables: ManifestName,
-    /// The number of entries at its end, and the time of the object with the last of them.
+    /// The number of log entries that the shard has at the end of the chain.
     pub(crate) entries: u64,
+    /// The time of the object that holds the chain's last entry.
     pub(crate) time_ms: i64,
     /// The furthest position that the shard is known to have reached.
     expected: (Timeline, u64),
@@ -35,7 +42,9 @@ impl Chain {
         }
     }
 
-    /// Adds entries from an object with this time. Returns false if they have come too early.
+    /// Extends the chain by a range of entries from a log object with the time `time_ms`. Returns
+    /// false if the range begins beyond the end of the chain, so that it has to be offered again
+    /// later.
     pub(super) fn extend(&mut self, range: EntryRange, time_ms: i64) -> bool {
         if range.timeline != self.tables.timeline || range.end <= self.entries {
             return true;
@@ -48,7 +57,8 @@ impl Chain {
         follows
     }
 
-    /// Notes that the shard once had so many entries.
+    /// Records that the shard is known to have reached this number of entries in a timeline. If the
+    /// chain ends before that, it has a gap.
     pub(crate) fn expect_entries(&mut self, timeline: Timeline, entries: u64) {
         self.expected = self.expected.max((timeline, entries));
     }
@@ -59,12 +69,13 @@ impl Chain {
         self.expected = (timeline, entries);
     }
 
-    /// What a replica still needs that has so many entries.
+    /// Returns the part of the chain's log that a replica still needs if it already has `entries`
+    /// entries.
     pub(crate) fn tail_from(&self, entries: u64) -> LogTail {
         LogTail::new(self.tables.timeline, entries..self.entries)
     }
 
-    /// Whether some of these entries are a part of the chain.
+    /// Whether any entry of the range belongs to the chain's log after its tables.
     pub(crate) fn needs(&self, range: &EntryRange) -> bool {
         range.shard == self.tables.shard
             && self.tail_from(self.tables.entries).wants(range.timeline, range.first..range.end)

@@ -11,22 +11,25 @@ use tributary_access::{Cipher, Fingerprint};
 
 use crate::error::{BackupError, Result};
 
-/// The shortest secret, in characters.
+/// The minimum length of a secret, in characters.
 const LEAST_CHARACTERS: usize = 32;
 const FINGERPRINT_BYTES: usize = 16;
 
-/// The first key encrypts, and all keys decrypt. Clones share them.
+/// The keys that encrypt the cluster metadata in a backup. The first key encrypts, and all keys
+/// decrypt. Clones share them.
 #[derive(Clone)]
 pub struct EncryptionKeys(Arc<RwLock<Vec<Cipher>>>);
 
 impl EncryptionKeys {
-    /// Each line has one secret, or a comment after `#`.
+    /// Derives the keys from a text in which each line has one secret, or a comment after `#`.
     pub fn new(secrets: &str) -> Result<Self> {
         let keys = EncryptionKeys(Arc::default());
-        keys.replace(secrets).map(|()| keys)
+        keys.replace(secrets)?;
+        Ok(keys)
     }
 
-    /// The earlier keys still decrypt, so that a mistyped one can be corrected after it was used.
+    /// Puts the keys of new secrets, one in each line, in front of the existing ones. The earlier
+    /// keys still decrypt, so that a mistyped one can be corrected after it was used.
     pub fn replace(&self, secrets: &str) -> Result<()> {
         let secrets = secrets
             .lines()
@@ -35,7 +38,7 @@ impl EncryptionKeys {
         if secrets.clone().map(str::len).min() < Some(LEAST_CHARACTERS) {
             return Err(BackupError::ShortKey { least: LEAST_CHARACTERS });
         }
-        let new = Vec::from_iter(secrets.map(Cipher::new));
+        let new: Vec<_> = secrets.map(Cipher::new).collect();
         let mut keys = self.0.write();
         keys.retain(|old| new.iter().all(|key| key.fingerprint != old.fingerprint));
         keys.splice(..0, new);

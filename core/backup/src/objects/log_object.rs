@@ -1,4 +1,4 @@
-//! The content of a log object: runs of entries of several shards.
+//! The content of a log object: sections with consecutive entries of several shards.
 //!
 //! ```text
 //! version · length of the index │ index · its checksum │ the records, compressed │ checksum
@@ -16,9 +16,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const LOG_V1: u8 = 2;
 
-/// Consecutive entries of a shard, as the records that its log holds.
+/// One section of a log object: consecutive entries of a shard, as the records that its log holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct LogSection {
     pub(crate) shard: ShardId,
     pub(crate) timeline: Timeline,
     pub(crate) first: u64,
@@ -32,7 +32,7 @@ pub(crate) struct LogIndex {
     pub(crate) ranges: Box<[EntryRange]>,
 }
 
-/// The entries of a run, from `first` up to, but not including, `end`.
+/// The entries of a section, from `first` up to, but not including, `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryRange {
     pub(crate) shard: ShardId,
@@ -41,23 +41,25 @@ pub(crate) struct EntryRange {
     pub(crate) end: u64,
 }
 
-impl Run {
+impl LogSection {
     /// The index after the last entry.
     pub(crate) fn end(&self) -> u64 {
         self.first.saturating_add(self.records.len() as u64)
     }
 }
 
-pub(crate) fn encode(runs: &[Run], every: Duration) -> Bytes {
+pub(crate) fn encode(sections: &[LogSection], every: Duration) -> Bytes {
     let mut index = Writer::new();
     let mut content = Writer::new();
     index.varint_u64(every.as_millis() as u64);
-    for Run { shard, timeline, first, records } in runs {
+    for LogSection { shard, timeline, first, records } in sections {
         index.fixed(shard.0.to_le_bytes());
         index.fixed(timeline.0.to_le_bytes());
         index.varint_u64(*first);
         index.varint_u64(records.len() as u64);
-        records.iter().for_each(|record| content.bytes(record));
+        for record in records {
+            content.bytes(record);
+        }
     }
     let mut object = Writer::new();
     object.u8(LOG_V1);
@@ -66,32 +68,34 @@ pub(crate) fn encode(runs: &[Run], every: Duration) -> Bytes {
     with_checksum(object.into_bytes()).into()
 }
 
-/// Returns `None` if the object is damaged.
-pub(crate) fn decode(object: &Bytes) -> Option<Vec<Run>> {
+/// Decodes a log object into its sections. Returns `None` if the object is damaged.
+pub(crate) fn decode(object: &Bytes) -> Option<Vec<LogSection>> {
     decode_checked(&object.slice_ref(checked(object)?)).ok()
 }
 
-/// Reads the beginning of an object. Returns `None` if it is damaged or too short.
+/// Decodes the index from the first bytes of a log object. Returns `None` if they are damaged or
+/// too few.
 pub(crate) fn decode_index(beginning: &[u8]) -> Option<LogIndex> {
-    read_index(checked(index_bytes(&mut Reader::new(beginning)).ok()?)?).ok()
+    let index = index_bytes(&mut Reader::new(beginning)).ok()?;
+    read_index(checked(index)?).ok()
 }
 
-pub(crate) fn decode_checked(object: &Bytes) -> Result<Vec<Run>, DecodeError> {
+pub(crate) fn decode_checked(object: &Bytes) -> Result<Vec<LogSection>, DecodeError> {
     let mut r = Reader::new(object);
     // The checksum of the whole object has covered the index too.
     let (index, _) = index_bytes(&mut r)?.split_last_chunk::<8>().ok_or(DecodeError::Truncated)?;
     let index = read_index(index)?;
     let content = decompress(object, &mut r)?;
     let mut r = Reader::new(&content);
-    let mut runs = Vec::new();
+    let mut sections = Vec::new();
     for EntryRange { shard, timeline, first, end } in index.ranges {
         let records = (first..end)
             .map(|_| Ok(content.slice_ref(r.bytes()?)))
             .collect::<Result<_, DecodeError>>()?;
-        runs.push(Run { shard, timeline, first, records });
+        sections.push(LogSection { shard, timeline, first, records });
     }
     r.finish()?;
-    Ok(runs)
+    Ok(sections)
 }
 
 fn index_bytes<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
@@ -130,14 +134,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_round_trip_and_any_flipped_bit_is_noticed() {
+    fn sections_round_trip_and_any_flipped_bit_is_noticed() {
         let shard = ShardId(3);
         let timeline = Timeline(2);
         let every = Duration::from_secs(10);
         let records = vec![Bytes::from("entry ".repeat(200)), Bytes::from("another")];
-        let runs = [Run { shard, timeline, first: 40, records }];
-        let object = encode(&runs, every);
-        assert_eq!(decode(&object).unwrap(), runs);
+        let sections = [LogSection { shard, timeline, first: 40, records }];
+        let object = encode(&sections, every);
+        assert_eq!(decode(&object).unwrap(), sections);
         let index_bytes = 20;
         let ranges = [EntryRange { shard, timeline, first: 40, end: 42 }].into();
         assert_eq!(decode_index(&object[..index_bytes]), Some(LogIndex { every, ranges }));

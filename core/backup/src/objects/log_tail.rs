@@ -1,4 +1,4 @@
-//! Puts the runs of one shard in order. No IO.
+//! Puts the log sections of one shard in order. No IO.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -6,16 +6,16 @@ use std::ops::Range;
 use bytes::Bytes;
 use tributary_proto::Timeline;
 
-use super::log_object::Run;
+use super::log_object::LogSection;
 
-/// The entries that follow a shard's tables. Runs may overlap, since several cores may have
-/// uploaded the same entries.
+/// A reordering buffer for the log entries that follow a shard's tables. Sections may overlap,
+/// since several cores may have uploaded the same entries.
 pub(crate) struct LogTail {
     timeline: Timeline,
     /// The entries that are still to come.
     wanted: Range<u64>,
-    /// Runs that have come too early, by their first index.
-    early: BTreeMap<u64, Run>,
+    /// The sections that have arrived before their predecessors, by their first index.
+    early: BTreeMap<u64, LogSection>,
 }
 
 impl LogTail {
@@ -32,19 +32,20 @@ impl LogTail {
         self.wanted.is_empty()
     }
 
-    /// Takes a run, and returns the records that come next.
-    pub(crate) fn offer(&mut self, run: Run) -> Vec<Bytes> {
-        if self.wants(run.timeline, run.first..run.end())
-            && self.early.get(&run.first).is_none_or(|known| known.end() < run.end())
+    /// Takes a section in any order, and returns the records that now follow without a gap.
+    pub(crate) fn offer(&mut self, section: LogSection) -> Vec<Bytes> {
+        if self.wants(section.timeline, section.first..section.end())
+            && self.early.get(&section.first).is_none_or(|known| known.end() < section.end())
         {
-            self.early.insert(run.first, run);
+            self.early.insert(section.first, section);
         }
         let mut records = Vec::new();
         while let Some(next) =
             self.early.first_entry().filter(|next| *next.key() <= self.wanted.start)
         {
-            let run = next.remove();
-            let new = run.records.into_iter().skip((self.wanted.start - run.first) as usize);
+            let section = next.remove();
+            let new =
+                section.records.into_iter().skip((self.wanted.start - section.first) as usize);
             records.extend(new.zip(&mut self.wanted).map(|(record, _)| record));
         }
         records
@@ -60,7 +61,8 @@ mod tests {
     fn offer(tail: &mut LogTail, timeline: u32, indexes: Range<u8>) -> Vec<u8> {
         let first = indexes.start.into();
         let records = indexes.map(|index| vec![index].into()).collect();
-        tail.offer(Run { shard: ShardId(0), timeline: Timeline(timeline), first, records }).concat()
+        tail.offer(LogSection { shard: ShardId(0), timeline: Timeline(timeline), first, records })
+            .concat()
     }
 
     #[test]
@@ -76,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_after_a_gap_take_no_memory() {
+    fn sections_after_a_gap_take_no_memory() {
         let mut tail = LogTail::new(Timeline(1), 3..4);
         assert!(offer(&mut tail, 1, 5..200).is_empty() && tail.early.is_empty());
     }

@@ -5,7 +5,8 @@ use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::ClusterMetadata;
 use tributary_model::codec::{Reader, Writer};
 
-/// `tributary dev` on loopback has no CA.
+/// Encodes the cluster metadata with the CA. `ca` is `None` for `tributary dev` on loopback, which
+/// has no CA.
 pub(crate) fn encode(metadata: &ClusterMetadata, ca: Option<&CertificateAuthority>) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(&metadata.encode());

@@ -5,12 +5,13 @@ use std::fmt;
 
 use tributary_proto::{ShardId, Timeline};
 
-/// The clocks of two cores, which put their times into the names, may differ by this many
-/// milliseconds.
+/// The greatest difference between the clocks of two cores that is allowed for, in milliseconds. It
+/// matters because cores put their own times into the names.
 pub(crate) const MAX_CLOCK_OFFSET_MS: i64 = 10 * 60_000;
 
 pub(crate) trait ObjectName: fmt::Display + Ord + Sized {
-    /// Returns `None` for an object that is not of this kind. Such objects are left alone.
+    /// Parses the path of an object. Returns `None` if the object is not of this kind. Such objects
+    /// are left alone.
     fn parse(path: &str) -> Option<Self>;
 }
 
@@ -28,7 +29,7 @@ pub(crate) fn newest_until<N: Dated>(names: &[N], until_ms: i64) -> Option<&N> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LogName {
-    /// All entries in the object were committed at this time.
+    /// A time by which all entries in the object had been committed.
     pub(crate) time_ms: i64,
     pub(crate) random: u64,
 }
@@ -40,9 +41,10 @@ pub(crate) struct ManifestName {
     /// The number of log entries that the tables contain. It orders the manifests of one timeline
     /// independently of clocks.
     pub(crate) entries: u64,
-    /// All entries in the tables were committed at this time.
+    /// A time by which all entries in the tables had been committed.
     pub(crate) time_ms: i64,
-    /// No log object from before this time has later entries of the shard.
+    /// The time from which log objects are needed to continue the tables. No earlier log object has
+    /// later entries of the shard.
     pub(crate) log_from_ms: i64,
 }
 
@@ -54,7 +56,7 @@ pub(crate) struct TableName {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StateName {
-    /// [`METADATA`] or [`RULES`].
+    /// The folder of the object, which says what it holds: [`METADATA`] or [`RULES`].
     pub(crate) folder: &'static str,
     pub(crate) generation: u16,
     pub(crate) time_ms: i64,
@@ -63,7 +65,8 @@ pub(crate) struct StateName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GenerationName(pub(crate) u16);
 
-/// A restore reserves its generation with one object, and records its end with a second one.
+/// The name of an object that records a restore. A restore reserves its generation with one object,
+/// and records its end with a second one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RestoreName {
     pub(crate) generation: u16,
@@ -85,7 +88,12 @@ pub(crate) fn shard_folder(folder: &str, shard: ShardId) -> String {
 
 /// The parts of a path after its folder.
 fn parts<'a, const N: usize>(path: &'a str, folder: &str) -> Option<[&'a str; N]> {
-    Vec::from_iter(path.strip_prefix(folder)?.strip_prefix('/')?.split(['/', '-'])).try_into().ok()
+    path.strip_prefix(folder)?
+        .strip_prefix('/')?
+        .split(['/', '-'])
+        .collect::<Vec<_>>()
+        .try_into()
+        .ok()
 }
 
 impl fmt::Display for LogName {

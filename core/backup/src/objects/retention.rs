@@ -9,12 +9,12 @@ use tributary_runtime::DAY_MS;
 use super::names::{Dated, ManifestName, newest_until};
 use crate::options::Options;
 
-/// The two periods of the options, at one moment.
+/// The cutoff times of the backup's two retention periods, as of one moment.
 #[derive(Clone, Copy)]
 pub(crate) struct Retention {
-    /// Any time from here on can be restored.
+    /// The start of the period in which any point in time can be restored.
     pub(crate) point_in_time_ms: i64,
-    /// The first backup of each day from here on can be restored.
+    /// The start of the period in which the first backup of each day can be restored.
     daily_ms: i64,
 }
 
@@ -40,11 +40,12 @@ impl Retention {
 
     /// The time before which no restore needs a log object.
     pub(crate) fn log_from_ms(self, manifests: &[ManifestName]) -> i64 {
-        let of_shard = |names: &[ManifestName]| match newest_until(names, self.point_in_time_ms) {
-            Some(base) => base.log_from_ms,
-            None => names.iter().map(|name| name.log_from_ms).fold(i64::MAX, i64::min),
-        };
-        by_shard(manifests).values().map(|names| of_shard(names)).min().unwrap_or(i64::MIN)
+        let shard_log_from_ms =
+            |names: &[ManifestName]| match newest_until(names, self.point_in_time_ms) {
+                Some(base) => base.log_from_ms,
+                None => names.iter().map(|name| name.log_from_ms).fold(i64::MAX, i64::min),
+            };
+        by_shard(manifests).values().map(|names| shard_log_from_ms(names)).min().unwrap_or(i64::MIN)
     }
 }
 
@@ -54,12 +55,14 @@ pub(crate) fn day_of(time_ms: i64) -> i64 {
 
 pub(crate) fn by_shard(manifests: &[ManifestName]) -> BTreeMap<ShardId, Vec<ManifestName>> {
     let mut shards = BTreeMap::<_, Vec<_>>::new();
-    manifests.iter().for_each(|name| shards.entry(name.shard).or_default().push(*name));
+    for name in manifests {
+        shards.entry(name.shard).or_default().push(*name);
+    }
     shards
 }
 
-/// For each day, the time at which each of the shards had its first tables of that day. It leaves
-/// out days that lack a shard.
+/// Returns the times of the daily backups: for each day, the time by which all `shards` had
+/// uploaded their first tables of that day. Days that lack a shard are omitted.
 pub(crate) fn daily_moments(manifests: &[ManifestName], shards: u16) -> Vec<i64> {
     let mut days = BTreeMap::<_, BTreeMap<_, i64>>::new();
     for name in manifests {
@@ -108,10 +111,10 @@ mod tests {
 
     #[test]
     fn the_last_days_stay_whole_and_earlier_ones_keep_their_first_backup() {
-        let twice_a_day = Vec::from_iter((0..=20).map(|half| manifest(0, 12 * half)));
+        let twice_a_day: Vec<_> = (0..=20).map(|half| manifest(0, 12 * half)).collect();
         let retention = at_hour(240 + 13);
         let (kept, _) = retention.divide(&twice_a_day);
-        let hours = Vec::from_iter(kept.iter().map(|name| name.time_ms / HOUR_MS));
+        let hours: Vec<_> = kept.iter().map(|name| name.time_ms / HOUR_MS).collect();
         assert_eq!(hours, [144, 168, 192, 204, 216, 228, 240]);
         assert_eq!(retention.log_from_ms(&kept), 204 * HOUR_MS - 1);
     }

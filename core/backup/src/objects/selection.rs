@@ -10,20 +10,18 @@ use tributary_metadata::BackupState;
 use tributary_proto::{ShardId, Timeline};
 
 use super::bucket::{Bucket, SMALL_READS};
-use super::chain::Chain;
+use super::chain::{Chain, Chains};
 use super::log_object::{EntryRange, LogIndex};
 use super::names::{LogName, MANIFESTS, ManifestName, TABLES, TableName, newest_until};
 use super::restore_record::valid_until_ms;
 use super::retention::by_shard;
 use crate::error::{Result, unless_damaged};
 
-/// A chain normally ends at most so long before the wanted time: three of the longest intervals.
+/// How long before the wanted time a chain may end without suspicion of a gap: three of the longest
+/// upload intervals.
 const MAX_SHORTFALL_MS: i64 = 3 * 60_000;
-/// So many consecutive log objects have entries of every shard.
+/// The number of consecutive log objects that suffices to find entries of every shard.
 const OBJECTS_OF_ALL_SHARDS: usize = 256;
-
-/// The chains of the shards that have intact tables.
-pub(crate) type Chains = BTreeMap<ShardId, Chain>;
 
 #[derive(Default)]
 pub(crate) struct Selector {
@@ -36,11 +34,12 @@ pub(crate) struct Selector {
 
 struct LogObject {
     bytes: u64,
-    /// `None` if the index is damaged.
+    /// The index of the entries in the object, or `None` if it is damaged.
     index: Option<LogIndex>,
 }
 
-/// Asks for all shards of a cluster, in whichever timeline is their latest.
+/// Returns the argument for [`Selector::select`] that asks for all shards of a cluster, each in its
+/// latest timeline.
 pub(crate) fn all_shards(shards: u16) -> BTreeMap<ShardId, Timeline> {
     (0..shards).map(|shard| (ShardId(shard), Timeline(u32::MAX))).collect()
 }
@@ -57,7 +56,8 @@ impl Selector {
         let mut manifests: Vec<ManifestName> = bucket.names(MANIFESTS).await?;
         manifests.retain(|name| shards.get(&name.shard).is_some_and(|next| name.timeline < *next));
         let tables = bucket.list::<TableName>(TABLES).await?;
-        let sizes = BTreeMap::from_iter(tables.into_iter().map(|(name, file)| (name, file.size)));
+        let sizes: BTreeMap<_, _> =
+            tables.into_iter().map(|(name, file)| (name, file.size)).collect();
 
         let mut ends_ms = BTreeMap::new();
         let mut searches = Vec::new();
@@ -69,8 +69,8 @@ impl Selector {
             searches.push(self.newest_complete_tables(bucket, names, &sizes));
         }
         let found: Vec<_> = stream::iter(searches).buffered(SMALL_READS).try_collect().await?;
-        let mut chains =
-            Chains::from_iter(found.into_iter().flatten().map(|chain| (chain.tables.shard, chain)));
+        let mut chains: Chains =
+            found.into_iter().flatten().map(|chain| (chain.tables.shard, chain)).collect();
         if let Some(from_ms) = chains.values().map(|chain| chain.tables.log_from_ms).min() {
             self.read_indexes(bucket, from_ms, until_ms).await?;
             self.extend_chains(&mut chains, shards, &ends_ms);
@@ -82,7 +82,7 @@ impl Selector {
         Ok(chains)
     }
 
-    /// Later selections do without this manifest or log object.
+    /// Marks a manifest or log object as damaged, so that later selections do without it.
     pub(crate) fn exclude(&mut self, name: impl ToString) {
         self.damaged.insert(name.to_string());
     }
@@ -100,7 +100,9 @@ impl Selector {
         !self.damaged.contains(&name.to_string())
     }
 
-    /// Earlier tables of the same timeline lead to the same state, by more log.
+    /// Starts a chain from the newest of a shard's manifests whose files are all in the bucket.
+    /// Earlier tables of the same timeline will do, since they lead to the same state with more
+    /// log.
     async fn newest_complete_tables(
         &self,
         bucket: &Bucket,
@@ -123,7 +125,8 @@ impl Selector {
     }
 
     async fn read_indexes(&mut self, bucket: &Bucket, from_ms: i64, until_ms: i64) -> Result<()> {
-        let mut listed = BTreeMap::from_iter(bucket.list_log(from_ms, until_ms).await?);
+        let mut listed: BTreeMap<_, _> =
+            bucket.list_log(from_ms, until_ms).await?.into_iter().collect();
         self.log
             .retain(|name, known| known.index.is_some() && listed.get(name) == Some(&known.bytes));
         listed.retain(|name, _| !self.log.contains_key(name));
@@ -148,8 +151,11 @@ impl Selector {
         for (name, object) in &self.log {
             let is_in_time = |shard: &ShardId| name.time_ms <= ends_ms[shard];
             let Some(index) = &object.index else {
-                let affected = chains.iter_mut().filter(|(shard, _)| is_in_time(shard));
-                affected.for_each(|(_, chain)| chain.note_unreadable(name.time_ms));
+                for (shard, chain) in chains.iter_mut() {
+                    if is_in_time(shard) {
+                        chain.note_unreadable(name.time_ms);
+                    }
+                }
                 continue;
             };
             let is_usable = self.is_usable(name);
@@ -173,17 +179,21 @@ impl Selector {
     }
 }
 
-/// A chain may end long before a point in time because the cluster was down, or because objects are
-/// missing. The first entries after that time tell which.
+/// Finds out whether the chains that end long before `until_ms` have a gap. A chain may end early
+/// because the cluster was down, or because objects are missing. The first entries after that time
+/// tell which.
 async fn look_beyond(
     bucket: &Bucket,
     chains: &mut Chains,
     ends_ms: &BTreeMap<ShardId, i64>,
     until_ms: i64,
 ) -> Result<()> {
-    let mut short = BTreeMap::from_iter(chains.iter_mut().filter(|(shard, chain)| {
-        ends_ms[shard] == until_ms && chain.time_ms < until_ms - MAX_SHORTFALL_MS
-    }));
+    let mut short: BTreeMap<_, _> = chains
+        .iter_mut()
+        .filter(|(shard, chain)| {
+            ends_ms[shard] == until_ms && chain.time_ms < until_ms - MAX_SHORTFALL_MS
+        })
+        .collect();
     if short.is_empty() {
         return Ok(());
     }
@@ -201,7 +211,8 @@ async fn look_beyond(
     Ok(())
 }
 
-/// Makes it a gap if a chain ends before what the cluster has recorded as uploaded.
+/// Makes each chain expect the entries that the cluster has recorded as uploaded, so that it has a
+/// gap if it ends before them.
 pub(crate) fn expect_uploaded(chains: &mut Chains, backup: &BackupState) {
     for (shard, chain) in chains {
         if let Some(uploaded) = backup.shards.get(&shard.0) {

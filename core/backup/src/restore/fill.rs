@@ -25,11 +25,11 @@ use crate::objects::selection::Selector;
 /// The number of shards whose tables are downloaded at the same time.
 const DOWNLOADS: usize = 8;
 
-/// The size of the entries that are collected before they are applied, in bytes, over all shards.
+/// The bytes of entries that are buffered for all shards together before they are applied.
 const REPLAY_BYTES: usize = 16 << 20;
 
-/// The size of one append to the log, in bytes, unless a single entry is larger. It has to fit into
-/// a segment.
+/// The maximum size of one append to the log, in bytes, unless a single entry is larger. An append
+/// has to fit into a segment of the log.
 const APPEND_BYTES: usize = 128 << 10;
 
 const LOG_EVERY: Duration = Duration::from_secs(5);
@@ -47,10 +47,13 @@ impl Filler<'_> {
     /// which the next selection leaves out.
     pub(super) async fn fill(&mut self, targets: &[(&Replica, &Chain)]) -> Result<bool> {
         let bucket = self.bucket;
-        let imports = Vec::from_iter(targets.iter().map(|&(replica, chain)| {
-            let may_resume = self.resumable.contains(&replica.shard);
-            async move { (chain, import_tables(bucket, replica, chain, may_resume).await) }
-        }));
+        let imports: Vec<_> = targets
+            .iter()
+            .map(|&(replica, chain)| {
+                let may_resume = self.resumable.contains(&replica.shard);
+                async move { (chain, import_tables(bucket, replica, chain, may_resume).await) }
+            })
+            .collect();
         let mut imports = stream::iter(imports).buffer_unordered(DOWNLOADS);
         let mut progress =
             Progress::new("tables", targets.iter().map(|(_, chain)| chain.table_bytes).sum());
@@ -75,7 +78,8 @@ impl Filler<'_> {
         Ok(tails.len() == targets.len() && Box::pin(self.replay_log(targets, tails)).await?)
     }
 
-    /// Reads the data of chains without applying it, and returns false like [`fill`](Self::fill).
+    /// Reads the data of chains without applying it. Returns false if it finds damaged data, which
+    /// the next selection then excludes.
     pub(super) async fn is_intact(&mut self, chains: &[&Chain]) -> Result<bool> {
         for Chain { tables, .. } in chains {
             for file in self.bucket.manifest(*tables).await?.files {
@@ -89,8 +93,8 @@ impl Filler<'_> {
         let log = self.selector.log_with(|range| chains.iter().any(|chain| chain.needs(range)));
         let names = log.into_iter().map(|(name, _)| name).collect();
         let mut objects = std::pin::pin!(self.bucket.read_log(names));
-        while let Some((name, runs)) = objects.next().await {
-            if unless_damaged(runs)?.is_none() {
+        while let Some((name, sections)) = objects.next().await {
+            if unless_damaged(sections)?.is_none() {
                 self.selector.exclude(name);
                 return Ok(false);
             }
@@ -103,24 +107,29 @@ impl Filler<'_> {
         targets: &[(&Replica, &Chain)],
         mut tails: BTreeMap<ShardId, LogTail>,
     ) -> Result<bool> {
-        let sizes = BTreeMap::from_iter(self.selector.log_with(|range| {
-            let tail = tails.get(&range.shard);
-            tail.is_some_and(|tail| tail.wants(range.timeline, range.first..range.end))
-        }));
+        let sizes: BTreeMap<_, _> = self
+            .selector
+            .log_with(|range| {
+                let tail = tails.get(&range.shard);
+                tail.is_some_and(|tail| tail.wants(range.timeline, range.first..range.end))
+            })
+            .into_iter()
+            .collect();
         let mut progress = Progress::new("log", sizes.values().sum());
         let mut objects = std::pin::pin!(self.bucket.read_log(sizes.keys().copied().collect()));
         let mut collected = BTreeMap::<ShardId, Vec<Bytes>>::new();
         let mut bytes = 0;
-        while let Some((name, runs)) = objects.next().await {
-            let Some(runs) = unless_damaged(runs)? else {
+        while let Some((name, sections)) = objects.next().await {
+            let Some(sections) = unless_damaged(sections)? else {
                 warn!("{}", BackupError::damaged(name));
                 self.selector.exclude(name);
                 replay(targets, collected).await?;
                 return Ok(false);
             };
-            for run in runs {
-                let (shard, Some(tail)) = (run.shard, tails.get_mut(&run.shard)) else { continue };
-                for record in tail.offer(run) {
+            for section in sections {
+                let shard = section.shard;
+                let Some(tail) = tails.get_mut(&shard) else { continue };
+                for record in tail.offer(section) {
                     bytes += record.len();
                     // A copy does not keep the rest of the object in memory.
                     collected.entry(shard).or_default().push(Bytes::copy_from_slice(&record));
@@ -142,8 +151,9 @@ impl Filler<'_> {
     }
 }
 
-/// Returns the number of entries that the replica then has. It keeps what an earlier attempt has
-/// left, since an index always stands for the same entry within a timeline.
+/// Replaces a replica's data by the tables of a chain, and returns the number of entries that it
+/// then has. If `may_resume`, it keeps what an earlier attempt has left, since an index always
+/// stands for the same entry within a timeline.
 async fn import_tables(
     bucket: &Bucket,
     replica: &Replica,
@@ -169,7 +179,8 @@ async fn import_tables(
 fn import(bucket: &Bucket, part: Part) -> Import {
     let bucket = bucket.clone();
     let shard = part.shard;
-    let hashes = BTreeMap::from_iter(part.files.iter().map(|file| (file.name.clone(), file.hash)));
+    let hashes: BTreeMap<_, _> =
+        part.files.iter().map(|file| (file.name.clone(), file.hash)).collect();
     let read = Arc::new(move |file: String| {
         let bucket = bucket.clone();
         let name = TableName { shard, hash: hashes[&file] };
@@ -204,7 +215,7 @@ async fn replay(
             replica.replay(append).await
         })
     });
-    try_join_all(Vec::from_iter(replays)).await?;
+    try_join_all(replays.collect::<Vec<_>>()).await?;
     Ok(())
 }
 
@@ -226,7 +237,7 @@ impl Progress {
         if Instant::now() >= self.log_at {
             self.log_at = Instant::now() + LOG_EVERY;
             let [done, total] =
-                [self.done_bytes, self.total_bytes].map(|all| all.div_ceil(1 << 20));
+                [self.done_bytes, self.total_bytes].map(|bytes| bytes.div_ceil(1 << 20));
             info!("{done} of {total} MiB of the {} are restored", self.subject);
         }
     }

@@ -43,7 +43,8 @@ pub async fn finish_restore(
         }
     }
     let metadata = cluster.metadata();
-    let intent = metadata.audit.records().into_iter().find(|of| of.id == u64::from(generation));
+    let intent =
+        metadata.audit.records().into_iter().find(|record| record.id == u64::from(generation));
     if let Some(intent) = intent.cloned() {
         Box::pin(cluster.record_outcome(AuditRecord { error: Some(String::new()), ..intent }))
             .await;

@@ -13,7 +13,8 @@ pub struct PendingRestore {
     /// The URL of the backup that is being restored.
     pub url: String,
     pub(crate) accepts_loss: bool,
-    /// What the backup is told at the end. A copy tells it nothing.
+    /// The record that is written to the source backup when the restore has finished. `None` for a
+    /// copy, which writes nothing.
     pub(crate) record: Option<RestoreRecord>,
 }
 
@@ -23,7 +24,8 @@ impl PendingRestore {
         serde_json::from_slice(&text).map(Some).map_err(|_| BackupError::UnknownSource)
     }
 
-    /// Lets a restore go on that has stopped at damaged data.
+    /// Records that the operator accepts data loss, so that a restore that has stopped at damaged
+    /// data can go on.
     pub async fn accept_loss(self, files: &dyn Files) -> Result<()> {
         PendingRestore { accepts_loss: true, ..self }.write(files).await
     }

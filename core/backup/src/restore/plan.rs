@@ -27,7 +27,7 @@ pub(super) struct Plan {
     log_bytes: u64,
 }
 
-/// The newest intact object of a kind.
+/// The decoded content of the newest intact object with cluster metadata or rule states.
 struct State<T> {
     content: T,
     time_ms: i64,
@@ -99,11 +99,14 @@ impl Plan {
             membership.shards,
             if self.gaps.is_empty() { "without a gap" } else { "with these gaps" },
         );
-        self.gaps.iter().for_each(|gap| warn!("{gap}"));
+        for gap in &self.gaps {
+            warn!("{gap}");
+        }
     }
 
-    /// The cluster metadata is that of the time, with the latest nodes, since these are the ones
-    /// that run now.
+    /// Starts a plan with the cluster metadata and the rule states as of `until_ms`, without
+    /// reading the shards. The nodes in it are the latest ones, since these are the ones that run
+    /// now.
     pub(super) async fn from_metadata(
         source: &Bucket,
         records: &[RestoreRecord],
@@ -140,13 +143,16 @@ impl Plan {
         metadata.rule_files = then.rule_files;
         // The rules catch up from earlier states, so damaged ones are no gap.
         let rules = newest(source, &source.names(RULES).await?, until_ms, Stored::decode).await?;
+        let gaps = if has_damaged_successor {
+            vec![Gap::Metadata { after_ms: time_ms }]
+        } else {
+            Vec::new()
+        };
         Ok(Plan {
             metadata,
             ca,
             rule_states: rules.map(|rules| rules.content).unwrap_or_default(),
-            gaps: Vec::from_iter(
-                has_damaged_successor.then_some(Gap::Metadata { after_ms: time_ms }),
-            ),
+            gaps,
             end_ms: time_ms,
             table_bytes: 0,
             log_bytes: 0,
@@ -155,8 +161,8 @@ impl Plan {
 }
 
 async fn check_reach(source: &Bucket, metadata: &[StateName], until_ms: i64) -> Result<()> {
-    let of_metadata_ms = metadata.iter().map(|name| name.time_ms).min();
-    match earliest_ms(&source.names(MANIFESTS).await?).max(of_metadata_ms) {
+    let first_metadata_ms = metadata.iter().map(|name| name.time_ms).min();
+    match earliest_ms(&source.names(MANIFESTS).await?).max(first_metadata_ms) {
         Some(earliest_ms) if earliest_ms > until_ms => Err(BackupError::TooEarly {
             until: rfc3339::format(until_ms),
             earliest: rfc3339::format(earliest_ms),
@@ -173,7 +179,7 @@ async fn newest<T>(
     decode: fn(&[u8]) -> Option<T>,
 ) -> Result<Option<State<T>>> {
     let mut has_damaged_successor = false;
-    for name in Vec::from_iter(names.iter().rev().filter(|name| name.time_ms <= until_ms)) {
+    for name in names.iter().rev().filter(|name| name.time_ms <= until_ms).collect::<Vec<_>>() {
         let stored = match source.state(*name).await {
             Err(error @ BackupError::OtherKey { .. }) if name.folder == RULES => {
                 warn!("the states of rules and the incidents are left out: {error}");

@@ -20,24 +20,26 @@ use crate::error::{BackupError, Result};
 use crate::objects::bucket::Bucket;
 use crate::objects::restore_record::{NextBackup, RestoreRecord};
 
-/// How long a failing request is repeated while the URL may still be wrong.
+/// How long a failing request to the bucket is retried while its URL may still be wrong.
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Restore<'a> {
     pub source: &'a Bucket,
     /// The time to go back to. The default is the end of the backup.
     pub until_ms: Option<i64>,
-    /// Whether it goes on although the backup has a gap.
+    /// Whether the restore goes on even if the backup has a gap.
     pub accepts_loss: bool,
     pub target: RestoreTarget<'a>,
 }
 
 #[derive(Clone, Copy)]
 pub enum RestoreTarget<'a> {
-    /// The old cluster begins anew, and uploads to `backup`, to which the old cores no longer can.
-    /// Unless it `takes_over`, they must have stopped uploading by themselves.
+    /// The restore replaces the old cluster. The new one uploads to `backup`, from which the old
+    /// cores are fenced. Unless `takes_over` is set, they must have stopped uploading by
+    /// themselves.
     Cluster { backup: Option<&'a Bucket>, takes_over: bool },
-    /// A cluster of its own gets the old one's data. Nothing is written to any bucket.
+    /// The restore makes a separate cluster with the old one's data. Nothing is written to any
+    /// bucket.
     Copy,
 }
 
@@ -85,8 +87,12 @@ impl Restore<'_> {
         metadata.sign_outs = Arc::new(SignOuts::for_everybody(now_ms));
         let shards = metadata.membership.shards;
         let losses = Arc::make_mut(&mut metadata.losses);
-        gaps.iter().filter_map(|gap| gap.loss(shards, now_ms)).for_each(|loss| losses.record(loss));
-        if let Some(until_ms) = until_ms.filter(|_| !is_copy) {
+        for loss in gaps.iter().filter_map(|gap| gap.loss(shards, now_ms)) {
+            losses.record(loss);
+        }
+        if let Some(until_ms) = until_ms
+            && !is_copy
+        {
             losses.record(DataLoss::after(LossCause::PointInTime, until_ms, now_ms, 0..shards));
         }
         metadata.add_to_audit_log(self.intent(generation, until_ms, now_ms));
@@ -95,7 +101,8 @@ impl Restore<'_> {
         Ok(ca)
     }
 
-    /// The record for the audit log. Its id is the generation, by which the core finds it again.
+    /// Logs and returns the audit record that announces this restore. Its id is the generation, by
+    /// which the core finds it again.
     fn intent(&self, generation: u16, until_ms: Option<i64>, time_ms: i64) -> AuditRecord {
         let until = until_ms.map_or("its end".into(), rfc3339::format);
         let event =
@@ -107,7 +114,9 @@ impl Restore<'_> {
         intent
     }
 
-    /// A point in time applies once. It may still be in the configuration at the next disaster.
+    /// Returns the requested point in time, or `None` if an earlier restore has already used it. A
+    /// point in time applies only once, since it may still be in the configuration at the next
+    /// disaster.
     fn unused_until_ms(&self, records: &[RestoreRecord]) -> Option<i64> {
         let until_ms = self.until_ms?;
         let Some(earlier) = records.iter().find(|record| {

@@ -1,6 +1,6 @@
 //! Carries out the orders to rebuild shards that the cluster metadata has for this core.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -19,18 +19,20 @@ use super::takeover::fence;
 use crate::error::{BackupError, Result};
 use crate::gap::Gap;
 use crate::objects::bucket::Bucket;
-use crate::objects::chain::Chain;
-use crate::objects::selection::{Chains, Selector, expect_uploaded};
+use crate::objects::chain::{Chain, Chains};
+use crate::objects::selection::{Selector, expect_uploaded};
 
-/// A shard that fails again within this time after a repair is left to the operator.
+/// The minimum interval between two automatic repairs of a shard. A shard that fails again within
+/// it is left to the operator.
 const REPAIR_EVERY: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// A restore of the cluster ends for all shards or for none. So a restore that stops at a gap
-    /// uploads nothing that a later one would prefer.
+    /// The restore of a whole cluster, which ends for all shards or for none. So a restore that
+    /// stops at a gap uploads nothing that a later one would prefer.
     Restore { accepts_loss: bool },
-    /// A shard with a gap waits for the operator, and does not hold up the others.
+    /// The repair of single shards in a running cluster. A shard with a gap waits for the operator,
+    /// and does not hold up the others.
     Repair,
 }
 
@@ -38,7 +40,7 @@ pub(super) enum Purpose {
 type Lost = BTreeMap<ShardId, (ParkedReplica, Timeline)>;
 
 /// The new timelines of the shards that a core has to rebuild.
-fn orders_of(core: u64, membership: &Membership) -> BTreeMap<u16, Timeline> {
+fn orders_for(core: u64, membership: &Membership) -> BTreeMap<u16, Timeline> {
     let own = membership.rebuilds.iter().filter(|(_, rebuild)| rebuild.core == core);
     own.map(|(shard, _)| (*shard, membership.timeline_of(*shard))).collect()
 }
@@ -52,7 +54,7 @@ pub(super) async fn rebuild(
 ) -> Result<()> {
     // A core that has restarted may see an order that it has carried out already.
     let state = cluster.latest_metadata().await?;
-    let mut timelines = orders_of(cluster.id(), &state.membership);
+    let mut timelines = orders_for(cluster.id(), &state.membership);
     let is_superseded = |now: &Membership| {
         timelines.iter().any(|(shard, timeline)| now.timeline_of(*shard) > *timeline)
     };
@@ -71,7 +73,8 @@ pub(super) async fn rebuild(
     if gaps.is_empty() { Ok(()) } else { Err(BackupError::IncompleteShards { gaps }) }
 }
 
-/// An edge that has signed off cannot report that a shard lacks its last batches.
+/// Records a data loss for each edge that has signed off, and whose last batches a rebuilt shard
+/// lacks. Such an edge cannot report that itself.
 async fn record_losses_of_departed_edges(
     cluster: &Cluster,
     timelines: &BTreeMap<u16, Timeline>,
@@ -92,7 +95,8 @@ async fn record_losses_of_departed_edges(
     Ok(())
 }
 
-/// Returns the gaps of the shards that it has not sealed.
+/// Fills this core's replicas of the shards in `timelines` from the backup where necessary, and
+/// seals them in their new timelines. Returns the gaps of the shards that it has not sealed.
 async fn fill_and_seal(
     cluster: &Cluster,
     bucket: Option<&Bucket>,
@@ -121,9 +125,11 @@ async fn fill_and_seal(
         }
     }
     let until_ms = state.membership.rebuilds.values().find_map(|rebuild| rebuild.until_ms);
-    let (chains, gaps) = match bucket.filter(|_| !lost.is_empty()) {
-        Some(bucket) => Box::pin(fill(bucket, &lost, state, until_ms, purpose)).await?,
-        None => (Chains::new(), unaccepted_gaps(&lost, &Chains::new(), state, purpose)),
+    let (chains, gaps) = match bucket {
+        Some(bucket) if !lost.is_empty() => {
+            Box::pin(fill(bucket, &lost, state, until_ms, purpose)).await?
+        }
+        _ => (Chains::new(), unaccepted_gaps(&lost, &Chains::new(), state, purpose)),
     };
     lost.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(*shard)));
     // This comes first, since an attempt after a crash takes a sealed replica as it is. What a
@@ -137,7 +143,7 @@ async fn fill_and_seal(
     let seals = lost.iter().map(|(shard, (parked, timeline))| {
         seal(parked, *timeline, chains.get(shard), state, until_ms)
     });
-    try_join_all(Vec::from_iter(seals)).await?;
+    try_join_all(seals.collect::<Vec<_>>()).await?;
     if let Some(time_ms) = chains.values().map(|chain| chain.time_ms).min() {
         info!(
             shards = chains.len(),
@@ -155,10 +161,12 @@ async fn uploaded_positions(
     timelines: &BTreeMap<u16, Timeline>,
     purpose: Purpose,
 ) -> Result<BTreeMap<u16, (Timeline, u64)>> {
-    let recorded = backup.shards.iter().filter(|_| membership.backup_url().is_some());
-    let mut positions = BTreeMap::from_iter(
-        recorded.map(|(shard, known)| (*shard, (known.timeline, known.entries))),
-    );
+    let mut positions = BTreeMap::new();
+    if membership.backup_url().is_some() {
+        for (shard, known) in &backup.shards {
+            positions.insert(*shard, (known.timeline, known.entries));
+        }
+    }
     // After a forced new cluster, only the bucket knows what the lost cores have uploaded last.
     // The fence keeps them from adding to it.
     let is_forced = |shard: &u16| {
@@ -181,7 +189,8 @@ async fn uploaded_positions(
     Ok(positions)
 }
 
-/// Returns the chains from which it has filled replicas, and the gaps at which it has stopped.
+/// Fills the lost replicas from the bucket, and selects again whenever it finds damaged data.
+/// Returns the chains from which it has filled them, and the gaps at which it has stopped.
 async fn fill(
     bucket: &Bucket,
     lost: &Lost,
@@ -191,7 +200,8 @@ async fn fill(
 ) -> Result<(Chains, Vec<Gap>)> {
     let timelines = lost.iter().map(|(shard, (_, timeline))| (*shard, *timeline)).collect();
     // The log of a replica that was part of a Raft group can end with uncommitted entries.
-    let resumable = lost.keys().copied().filter(|_| purpose != Purpose::Repair).collect();
+    let resumable =
+        if purpose == Purpose::Repair { BTreeSet::new() } else { lost.keys().copied().collect() };
     let mut filler = Filler { bucket, selector: Selector::default(), resumable };
     loop {
         let mut chains =
@@ -206,10 +216,10 @@ async fn fill(
         let survivor = |shard: &ShardId| lost[shard].0.position();
         chains
             .retain(|shard, chain| survivor(shard) < Some((chain.tables.timeline, chain.entries)));
-        let replacing =
-            Vec::from_iter(chains.values().filter(|chain| survivor(&chain.tables.shard).is_some()));
-        let targets =
-            Vec::from_iter(chains.iter().map(|(shard, chain)| (&*lost[shard].0.replica, chain)));
+        let replacing: Vec<_> =
+            chains.values().filter(|chain| survivor(&chain.tables.shard).is_some()).collect();
+        let targets: Vec<_> =
+            chains.iter().map(|(shard, chain)| (&*lost[shard].0.replica, chain)).collect();
         if Box::pin(filler.is_intact(&replacing)).await? && filler.fill(&targets).await? {
             return Ok((chains, gaps));
         }
@@ -266,20 +276,21 @@ async fn seal(
     Ok(parked.seal(timeline, awaited).await?)
 }
 
-/// Queries and rules wait until these edges have sent what a rebuilt shard lacks.
+/// Returns the edges for which queries and rules have to wait, until they have sent again what a
+/// rebuilt shard lacks.
 fn awaited_edges(state: &ClusterMetadata) -> Vec<EdgeId> {
     let edges = state.edges.iter().filter(|(_, edge)| edge.is_awaited());
     edges.filter_map(|(id, _)| id.parse().ok()).collect()
 }
 
-/// Carries out the orders for a running core.
+/// Carries out the orders to rebuild shards that a running core gets.
 #[derive(Default)]
 pub(crate) struct Rebuilds {
     stopped: Option<Stopped>,
 }
 
-/// Orders that have stopped at a gap. Each attempt may download much, so they wait for the operator
-/// and are repeated rarely.
+/// Orders to rebuild shards that have stopped at a gap in the backup. Each attempt may download
+/// much, so they wait for the operator and are retried rarely.
 struct Stopped {
     orders: BTreeMap<u16, Timeline>,
     gaps: Vec<Gap>,
@@ -292,7 +303,7 @@ impl Rebuilds {
         cluster: &Cluster,
         bucket: Option<&Bucket>,
     ) -> Result<()> {
-        let orders = orders_of(cluster.id(), &cluster.membership());
+        let orders = orders_for(cluster.id(), &cluster.membership());
         if orders.is_empty() {
             return Ok(());
         }

@@ -11,7 +11,8 @@ use super::takeover::{last_generation, reserve_generation};
 use crate::error::{BackupError, Result};
 use crate::objects::bucket::Bucket;
 
-/// An operator waits for the result.
+/// How long a failing request to the bucket is retried. It is short, since an operator waits for
+/// the result.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Gives the state a new generation. The lost cores may have gone on without the survivors for a
@@ -44,8 +45,9 @@ pub(crate) async fn take_over(bucket: &Bucket, state: &mut RestoredState) -> Res
     Ok(())
 }
 
-/// Without a backup, nothing shows what the lost cores have acknowledged since the local replicas
-/// last heard of an edge. Not all edges return to report it.
+/// Returns the data that a cluster without a backup may have lost with its quorum. Nothing shows
+/// what the lost cores have acknowledged since the local replicas last heard from an edge, and not
+/// all edges return to report it.
 pub(crate) fn possible_loss(cluster: &Cluster) -> DataLoss {
     let heard_ms = cluster.store().views().into_iter().map(|view| {
         view.completeness().live.iter().map(|(_, watermark_ms)| *watermark_ms).max().unwrap_or(0)

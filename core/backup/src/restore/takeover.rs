@@ -13,7 +13,8 @@ use crate::objects::names::{
 };
 use crate::options::Options;
 
-/// A running cluster has new entries within this time, since each core stores its own metrics.
+/// The longest time in which a running cluster has no new log entries, since each core stores its
+/// own metrics.
 const ENTRIES_EVERY: Duration = Duration::from_secs(15);
 /// The greatest value of `backup.interval`.
 const MAX_EVERY: Duration = Duration::from_secs(60);

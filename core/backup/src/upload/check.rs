@@ -11,7 +11,8 @@ use crate::objects::selection::{Selector, all_shards};
 
 const OTHER_CLUSTER: &str = "a restore would get the data of another cluster that was restored from this backup: give this cluster a new backup URL";
 
-/// Returns what a restore of the present would lack, or would have to make up for.
+/// Returns a description of each problem that a restore of the latest state would meet: missing
+/// data, and damage that it would have to work around.
 pub(super) async fn check_restore(
     Uploader { cluster, bucket, .. }: &Uploader,
     selector: &mut Selector,
@@ -22,8 +23,8 @@ pub(super) async fn check_restore(
     let metadata: Vec<StateName> = bucket.names(METADATA).await?;
     let mut chains = selector.select(bucket, &all_shards(membership.shards), i64::MAX).await?;
 
-    let of_tables = chains.values().map(|chain| chain.tables.timeline.generation());
-    let generation = of_tables.chain(metadata.last().map(|name| name.generation)).max();
+    let table_generations = chains.values().map(|chain| chain.tables.timeline.generation());
+    let generation = table_generations.chain(metadata.last().map(|name| name.generation)).max();
     if generation > Some(membership.generation) {
         return Ok(vec![OTHER_CLUSTER.into()]);
     }

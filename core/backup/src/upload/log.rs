@@ -14,16 +14,17 @@ use tributary_runtime::off_runtime_if_large;
 
 use super::uploader::Uploader;
 use crate::error::Result;
-use crate::objects::log_object::{self, Run};
+use crate::objects::log_object::{self, LogSection};
 use crate::objects::names::LogName;
 
-/// The size of the entries in one object, in bytes. Each shard gets an equal share, and at least
-/// one entry.
+/// The limit on the size of the entries in one log object, in bytes. Each shard gets an equal
+/// share, and at least one entry.
 const OBJECT_BYTES: usize = 16 << 20;
 
-/// The number of rounds for which a shard's backup has to stall before a follower uploads, and
-/// before the shard is stranded.
+/// The number of rounds for which a shard's backup has to stall before a follower uploads its log.
 const ROUNDS_BEFORE_HELP: u32 = 2;
+/// The number of rounds for which a shard's backup has to stall before the shard counts as
+/// stranded, and its leader uploads new tables.
 const ROUNDS_BEFORE_STRANDED: u32 = 4;
 
 #[derive(Default)]
@@ -59,33 +60,40 @@ impl LogUploads {
             uploader.cluster.metadata().backup.shards.values().map(|shard| shard.complete_ms).max();
         let time_ms = uploader.now_ms().max(latest_ms.unwrap_or_default());
         let backlogs = self.backlogs(uploader);
-        let mut runs = Vec::new();
+        let mut sections = Vec::new();
         let mut shards = BTreeMap::new();
         let mut stranded = BTreeSet::new();
         for Backlog { shard, log, first, rounds } in &backlogs {
             let Ok(records) = log.read(*first, OBJECT_BYTES / backlogs.len()).await else {
                 let is_stranded = *rounds >= ROUNDS_BEFORE_STRANDED || uploader.cluster.is_alone();
-                stranded.extend((log.leads && is_stranded).then_some(*shard));
+                if log.leads && is_stranded {
+                    stranded.insert(*shard);
+                }
                 continue;
             };
-            let run = Run { shard: *shard, timeline: log.timeline, first: *first, records };
-            let complete_ms = (run.end() >= log.entries.end).then_some(time_ms);
+            let section =
+                LogSection { shard: *shard, timeline: log.timeline, first: *first, records };
+            let complete_ms = (section.end() >= log.entries.end).then_some(time_ms);
             shards.insert(
                 shard.0,
                 UploadedEntries {
                     timeline: log.timeline,
                     first: *first,
-                    end: run.end(),
+                    end: section.end(),
                     complete_ms,
                 },
             );
-            runs.extend((!run.records.is_empty()).then_some(run));
+            if !section.records.is_empty() {
+                sections.push(section);
+            }
         }
         *uploader.stranded.lock() = stranded;
-        if !runs.is_empty() {
-            let bytes = runs.iter().flat_map(|run| &run.records).map(bytes::Bytes::len).sum();
-            let object =
-                off_runtime_if_large(bytes, || log_object::encode(&runs, uploader.options.every));
+        if !sections.is_empty() {
+            let bytes =
+                sections.iter().flat_map(|section| &section.records).map(bytes::Bytes::len).sum();
+            let object = off_runtime_if_large(bytes, || {
+                log_object::encode(&sections, uploader.options.every)
+            });
             uploader.bucket.create(LogName { time_ms, random: rand::random() }, object).await?;
         }
         let has_more = shards
@@ -103,22 +111,21 @@ impl LogUploads {
     fn backlogs(&mut self, uploader: &Uploader) -> Vec<Backlog> {
         let state = uploader.cluster.metadata();
         let before = std::mem::take(&mut self.standstills);
-        let backlog = |shard: ShardId| {
-            let log = uploader.cluster.applied_log(shard)?;
+        let mut backlogs = Vec::new();
+        for shard in uploader.shards() {
+            let Some(log) = uploader.cluster.applied_log(shard) else { continue };
             // Entries are of no use without tables in front of them.
-            let first = state.backup.of(shard.0, log.timeline)?.entries;
+            let Some(uploaded) = state.backup.of(shard.0, log.timeline) else { continue };
+            let first = uploaded.entries;
             let same = before.get(&shard).filter(|(entries, _)| *entries == first);
             let rounds = same.map_or(0, |(_, rounds)| rounds + 1);
             if log.entries.end > first {
                 self.standstills.insert(shard, (first, rounds));
             }
-            (log.leads || rounds >= ROUNDS_BEFORE_HELP).then_some(Backlog {
-                shard,
-                log,
-                first,
-                rounds,
-            })
-        };
-        uploader.shards().filter_map(backlog).collect()
+            if log.leads || rounds >= ROUNDS_BEFORE_HELP {
+                backlogs.push(Backlog { shard, log, first, rounds });
+            }
+        }
+        backlogs
     }
 }

@@ -14,21 +14,22 @@ use crate::objects::metadata_object;
 use crate::objects::names::{METADATA, RULES, StateName};
 use crate::objects::retention::day_of;
 
-/// A change of the cluster metadata is uploaded within this time. The edges cannot make up for one
-/// that is lost.
+/// How often the cluster metadata is checked for changes to upload. It is short, since the edges
+/// cannot make up for a change that is lost.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Sign-outs and the audit records of tenants wait so long, or any user could fill the bucket.
+/// The minimum interval between uploads for changes that users can cause: sign-outs and the audit
+/// records of tenants. Without it, any user could fill the bucket.
 const USER_CHANGES_EVERY_MS: i64 = 300_000;
 
-/// The states of rules are uploaded once in this many uploads of the log. After a restore, the
-/// rules catch up from there.
+/// The interval between two uploads of the rule states, as a multiple of the log's upload interval.
+/// After a restore, the rules catch up from there.
 const RULES_EVERY: u32 = 6;
 
 #[derive(Default)]
 pub(crate) struct MetadataUploads {
     metadata: Option<Arc<ClusterMetadata>>,
-    /// The last request for tables that it was uploaded after.
+    /// The number of the latest request for tables at the time of the last upload.
     tables_round: u64,
     uploaded_rules: Option<Arc<RuleStates>>,
     /// The next states to upload, and the time at which they were taken.
@@ -48,7 +49,8 @@ impl MetadataUploads {
         Ok(LOOK_EVERY)
     }
 
-    /// Uploads after each change, and with all tables: at the beginning of each day, and on request.
+    /// Uploads the cluster metadata if it has changed. It is also uploaded whenever all tables are:
+    /// at the beginning of each day, and on request.
     async fn upload_metadata(&mut self, uploader: &Uploader) -> Result<()> {
         let Uploader { cluster, bucket, identity, .. } = uploader;
         let state = cluster.metadata();
@@ -85,9 +87,9 @@ impl MetadataUploads {
         Ok(())
     }
 
-    /// Uploads states only once the shards' backups have the samples that the rules had recorded by
-    /// then. Otherwise the restored rules would not evaluate the timestamps again whose samples are
-    /// lost.
+    /// Uploads the states of rules when they are due, but only once the shards' backups have the
+    /// samples that the rules had recorded by then. Otherwise the restored rules would not evaluate
+    /// the timestamps again whose samples are lost.
     async fn upload_rules(&mut self, uploader: &Uploader) -> Result<()> {
         let cluster = &uploader.cluster;
         let state = uploader.cluster.metadata();

@@ -154,8 +154,8 @@ async fn has_changed_table(uploader: &Uploader, stored: &Stored, part: &Part) ->
         Err(BackupError::Damaged { .. }) => return Ok(false),
         read => read?.files,
     };
-    let before =
-        BTreeMap::from_iter(before.iter().map(|file| ((&file.name, file.bytes), file.hash)));
+    let before: BTreeMap<_, _> =
+        before.iter().map(|file| ((&file.name, file.bytes), file.hash)).collect();
     let mut tables = part.files.iter().filter(|file| file.name.ends_with(".sst"));
     Ok(tables
         .any(|file| before.get(&(&file.name, file.bytes)).is_some_and(|hash| *hash != file.hash)))
@@ -198,7 +198,7 @@ async fn prune(uploader: &Uploader, stored: Stored, newest: ManifestName) -> Res
     else {
         return Ok(());
     };
-    let names = Vec::from_iter(stored.manifests.iter().map(|(name, _)| *name).chain([newest]));
+    let names: Vec<_> = stored.manifests.iter().map(|(name, _)| *name).chain([newest]).collect();
     let (kept, expired) = retention.divide(&names);
     if expired.is_empty() {
         return Ok(());

@@ -45,8 +45,9 @@ impl Uploader {
         Ok(id)
     }
 
-    /// Forgets the progress of an earlier backup. Only one core does so, since each may see another
-    /// folder at the same URL.
+    /// Starts a new backup with this id in the cluster metadata, which forgets the progress of an
+    /// earlier one. Only the leader of the metadata replaces a backup, since each core may see
+    /// another folder at the same URL.
     async fn begin(&self, id: u64) -> Result<()> {
         let url = self.bucket.url.clone();
         match self.cluster.latest_metadata().await?.backup.id {
@@ -79,7 +80,7 @@ impl Uploader {
         Ok(Box::pin(self.cluster.change(MetadataCommand::ChangeBackup { id, change })).await?)
     }
 
-    /// Returns `None` while the clocks of the cores do not agree.
+    /// Returns the current retention cutoffs, or `None` while the clocks of the cores do not agree.
     pub(crate) fn retention(&self) -> Option<Retention> {
         Some(Retention::new(&self.options, self.cluster.deletion_ms()?))
     }

@@ -75,7 +75,9 @@ impl Upkeep {
         Ok(LOOK_EVERY)
     }
 
-    /// What it finds is added to the problems of the last verification, and stays until the next.
+    /// Checks from the listings that a restore would be complete, and requests new tables if not.
+    /// The problems that it finds are added to those of the last verification, and stay until the
+    /// next.
     async fn look_for_missing_objects(&mut self, uploader: &Uploader) -> Result<()> {
         let id = uploader.connect().await?;
         let problems = check_restore(uploader, &mut self.selector).await?;
@@ -84,12 +86,15 @@ impl Upkeep {
         }
         request_tables(uploader, id).await?;
         let mut last = uploader.cluster.metadata().backup.verification.clone();
-        problems.into_iter().for_each(|problem| note_problem(&mut last, problem));
+        for problem in problems {
+            note_problem(&mut last, problem);
+        }
         uploader.record(id, BackupChange::Verified(last)).await
     }
 }
 
-/// Heals the backup: new tables need neither the damaged files nor the log in front of them.
+/// Asks all cores to upload new tables. That repairs the backup, since new tables need neither the
+/// damaged files nor the log in front of them.
 async fn request_tables(uploader: &Uploader, id: u64) -> Result<()> {
     let round = uploader.cluster.metadata().backup.tables_round + 1;
     uploader.record(id, BackupChange::RequestTables { round }).await
@@ -181,8 +186,8 @@ impl Verifier<'_> {
         let (names, sizes): (Vec<_>, Vec<_>) = log.into_iter().unzip();
         let mut objects = std::pin::pin!(self.uploader.bucket.read_log(names));
         let mut sizes = sizes.into_iter();
-        while let Some((_, runs)) = objects.next().await {
-            self.check(runs)?;
+        while let Some((_, sections)) = objects.next().await {
+            self.check(sections)?;
             self.advance(sizes.next().unwrap_or_default()).await?;
         }
         Ok(())
