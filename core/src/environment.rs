@@ -13,11 +13,12 @@ use tributary_runtime::{Clock, ClusterClock};
 pub struct Environment {
     /// The data folder, which the caller has locked.
     pub disk: Arc<dyn Disk>,
-    /// The core sets this clock to the cluster time.
+    /// The clock of the core, which the core sets to the cluster time.
     pub clock: Arc<ClusterClock>,
-    /// A core without an identity has no CA, no operator key and no link.
+    /// The node's certificates and keys. With `None`, the core has no CA, no operator key and no
+    /// link.
     pub identity: Option<Arc<NodeIdentity>>,
-    /// A core without a link is a cluster of its own.
+    /// The port on which the core talks to other nodes. With `None`, it is a cluster of its own.
     pub link: Option<LinkPort>,
     /// The bucket to which the core uploads, and from which it rebuilds shards.
     pub backup: Option<Bucket>,
@@ -42,8 +43,8 @@ pub struct LinkPort {
 
 type Service = Arc<dyn LinkService>;
 
-/// Returns a future that runs the given one, on other threads if there are any. Dropping it cancels
-/// the work.
+/// A function that wraps a future so that it runs on other threads, if there are any. Dropping the
+/// returned future cancels the work.
 pub type Executor = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 impl Environment {

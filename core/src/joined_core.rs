@@ -22,7 +22,8 @@ const SETTINGS_BACKOFF: Duration = Duration::from_secs(1);
 pub(crate) struct JoinedCore {
     pub(crate) linked: Arc<LinkedCore>,
     pub(crate) node: Arc<RaftNode>,
-    /// It is `None` if no other node can reach this core.
+    /// What the core needs to connect to other cores. It is `None` if no other node can reach this
+    /// core.
     links: Option<CoreLinks>,
     /// The settings in the core's configuration.
     settings: Settings,
@@ -30,8 +31,8 @@ pub(crate) struct JoinedCore {
 }
 
 impl JoinedCore {
-    /// Takes the link out of `environment`, and serves it in `stage`. A core without data waits
-    /// until it has joined or bootstrapped a cluster.
+    /// Takes the link out of `environment`, serves it as a task of `stage`, and finds the core's
+    /// cluster. A core without data waits until it has joined or bootstrapped a cluster.
     pub(crate) async fn join(
         environment: &mut Environment,
         mut member: CoreOptions,

@@ -9,8 +9,9 @@ use crate::error::CoreError;
 use crate::running::CoreHandle;
 
 impl CoreHandle {
-    /// `lost` has the names of all cores that do not respond. Returns the new generation. The core
-    /// then ends with `MembershipError::NewCluster`, and has to be started again.
+    /// Forces a new cluster of the surviving cores, and returns its generation. `lost` has the
+    /// names of all cores that do not respond. This core then ends with
+    /// `MembershipError::NewCluster`, and has to be started again.
     pub async fn force_new_cluster(&self, lost: &[String]) -> Result<u16, CoreError> {
         let unavailable = |error: ReplicationError| ControlError::Unavailable(error.to_string());
         let survivors = self.control.cores.survivors(lost).await.map_err(ControlError::from)?;

@@ -60,7 +60,8 @@ pub struct CoreHandle {
     pub parquet_metrics: Arc<ParquetMetrics>,
 }
 
-/// The stages stop in the order of the fields, since each sends through the later ones.
+/// The tasks of a core, grouped into stages. They stop in the order of the fields, since each sends
+/// through the later ones.
 #[derive(Default)]
 struct Stages {
     services: TaskGroup,
@@ -339,8 +340,8 @@ async fn start_edge(
     Ok(handle)
 }
 
-/// Makes the first operator key of a new cluster. After a crash in between, the next start makes
-/// another one.
+/// Creates the first operator API key if this core is bootstrapping a cluster. After a crash in
+/// between, the next start makes another one.
 async fn finish_bootstrap(
     identity: &NodeIdentity,
     control: &Control,

@@ -14,7 +14,8 @@ use tributary_runtime::Clock;
 
 use crate::environment::Executor;
 
-/// The series of this core's shards. A tenant's own bounds win over those in `options`.
+/// Creates the source of series that reads this core's own shards. A tenant's own bucket bounds
+/// take precedence over those in `options`.
 pub(crate) fn local_series(
     cluster: &Cluster,
     mut options: Options,
@@ -43,7 +44,7 @@ pub(crate) fn local_series(
     let for_names = cluster.clone();
     options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
     let for_feeds = cluster.clone();
-    options.feed = Arc::new(move |edge| feed_of(&for_feeds, edge));
+    options.feed = Arc::new(move |edge| edge_feed(&for_feeds, edge));
     let for_losses = cluster.clone();
     options.losses = Arc::new(move |tenant, from_ms, to_ms| {
         let metadata = for_losses.metadata();
@@ -63,9 +64,10 @@ pub(crate) fn local_series(
     SpanSeries::new(cluster.store().clone(), options, clock)
 }
 
-/// An edge that the metadata lacks was removed, and feeds nothing. But if this core's replica lags
-/// or is damaged, the edge may only be newer than that, and may feed anything.
-fn feed_of(cluster: &Cluster, edge: EdgeId) -> Arc<Feed> {
+/// Returns the feed of an edge from the cluster metadata. An edge that the metadata lacks was
+/// removed, and feeds nothing. But if this core's replica lags or is damaged, the edge may only be
+/// newer than that, and may feed anything.
+fn edge_feed(cluster: &Cluster, edge: EdgeId) -> Arc<Feed> {
     let metadata = cluster.metadata();
     if !cluster.is_current(RaftGroupId::METADATA) && !metadata.edges.contains_key(&edge.to_string())
     {
@@ -74,7 +76,8 @@ fn feed_of(cluster: &Cluster, edge: EdgeId) -> Arc<Feed> {
     metadata.feed(edge)
 }
 
-/// Reads shards of this core for others. The core that asks has admitted the query.
+/// Reads this core's shards for the queries of other cores. It has no admission control, since the
+/// core that asks has admitted the query.
 pub(crate) struct Reader {
     pub(crate) series: SpanSeries,
     pub(crate) executor: Executor,
@@ -84,10 +87,10 @@ pub(crate) struct Reader {
 impl ShardReader for Reader {
     async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, ReplicationError> {
         let series = self.series.clone();
-        let (answer, answered) = oneshot::channel();
-        let read = async move { drop(answer.send(series.answer_node(&shards, &request).await)) };
+        let (sender, receiver) = oneshot::channel();
+        let read = async move { drop(sender.send(series.answer_node(&shards, &request).await)) };
         (self.executor)(Box::pin(read)).await;
-        let response = answered.await.map_err(|_| ReplicationError::Stopping)?;
+        let response = receiver.await.map_err(|_| ReplicationError::Stopping)?;
         response.map(Bytes::from).map_err(ReplicationError::Read)
     }
 }

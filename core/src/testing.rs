@@ -59,7 +59,8 @@ pub fn join_edge(id: impl ToString, name: &str) -> MetadataCommand {
     MetadataCommand::JoinEdge { id: id.to_string(), member }
 }
 
-/// The watermark of the last of these batches that a replica has applied.
+/// The watermark of the last batch of [`PRODUCER`] that a replica has applied, relative to the base
+/// time: 1000 times its number.
 pub fn watermark(view: &View) -> Option<i64> {
     view.completeness()
         .live

@@ -6,17 +6,18 @@ use tributary_http_client::is_https;
 use crate::options::Options;
 
 pub(crate) const SESSION: &str = "session";
-/// A page of another origin cannot send this header, since the API allows no CORS.
+/// The header that marks a request as one of the web UI. A page of another origin cannot send it,
+/// since the API allows no CORS.
 const REQUESTED_WITH: &str = "x-requested-with";
 
 pub(crate) struct Cookies<'a>(pub(crate) &'a Options);
 
 impl Cookies<'_> {
-    /// The session, if the web UI itself has made the request.
+    /// Returns the value of the session cookie, but only if the web UI itself has made the request.
     pub(crate) fn session<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let is_own = headers.get(REQUESTED_WITH).is_some_and(|value| value == "tributary")
             && headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin");
-        self.get(headers, SESSION).filter(|_| is_own)
+        if is_own { self.get(headers, SESSION) } else { None }
     }
 
     pub(crate) fn get<'a>(&self, headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -28,7 +29,7 @@ impl Cookies<'_> {
             .ok()
     }
 
-    /// A lifetime of zero deletes the cookie.
+    /// Returns the `Set-Cookie` header for a cookie. A lifetime of zero deletes the cookie.
     pub(crate) fn set(&self, name: &str, value: &str, lifetime_ms: i64) -> (HeaderName, String) {
         let name = self.full_name(name);
         let seconds = lifetime_ms / 1000;
@@ -38,7 +39,8 @@ impl Cookies<'_> {
         (header::SET_COOKIE, text)
     }
 
-    /// Browsers let no other host of the domain set a cookie with this prefix.
+    /// Returns the name under which a cookie is set. With HTTPS it has the prefix `__Host-`, with
+    /// which browsers let no other host of the domain set a cookie.
     fn full_name(&self, name: &str) -> String {
         let prefix = if is_https(&self.0.external_url) { "__Host-" } else { "" };
         format!("{prefix}tributary-{name}")

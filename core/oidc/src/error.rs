@@ -6,7 +6,7 @@ use tributary_access::Denied;
 
 pub(crate) type Result<T> = std::result::Result<T, SignInError>;
 
-/// No message has a token in it.
+/// The reason for which a user is not signed in. No message contains a token.
 #[derive(Clone, Debug, Error)]
 pub enum SignInError {
     #[error("{0}")]

@@ -25,7 +25,9 @@ pub fn check(data: &[u8]) {
         assert!(claims.user(options).is_err());
     }
     if let Ok(value) = HeaderValue::from_bytes(data) {
-        Cookies(options).get(&HeaderMap::from_iter([(header::COOKIE, value)]), SESSION);
+        let mut headers = HeaderMap::new();
+        headers.insert(header::COOKIE, value);
+        Cookies(options).get(&headers, SESSION);
     }
     if is_view(text) {
         let link = Url::parse(&format!("https://own/prefix/{text}")).expect("it is a URL");

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use tributary_access::Role;
 use tributary_http_client::EndpointSettings;
 
-/// The section `oidc` of the configuration describes the fields.
+/// The settings of single sign-on. The section `oidc` of the configuration describes the fields.
 #[derive(Clone, Default)]
 pub struct Options {
     pub issuer: String,
     pub client_id: String,
-    /// It has a placeholder, and is empty for a public client.
+    /// The client secret, as a placeholder that is filled in at each use. It is empty for a public
+    /// client.
     pub client_secret: String,
-    /// It has no slash at its end.
+    /// The URL at which browsers reach the web UI, without a trailing slash.
     pub external_url: String,
     pub scopes: Vec<String>,
     pub groups_claim: String,

@@ -26,11 +26,13 @@ use tributary_runtime::Outcome;
 
 use crate::error::{Result, SignInError};
 use crate::options::Options;
-use crate::token::{Claims, SigningKeys, header_of};
+use crate::token::{Claims, SigningKeys, parse_header};
 
-/// A key that the provider has removed is accepted for at most this long, while it responds.
+/// How long the provider's discovery document and keys are cached. So a key that the provider has
+/// removed is accepted for at most this long, while the provider responds.
 const DISCOVER_EVERY: Duration = Duration::from_secs(300);
-/// Tokens with unknown keys cause at most one discovery in this time.
+/// The minimum interval between two discoveries, which limits those that tokens with unknown keys
+/// can cause.
 const MIN_DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
@@ -60,7 +62,7 @@ pub(crate) struct Provider {
     /// The client for the issuer, which also serves the URLs of the discovery document.
     endpoint: Endpoint,
     discovered: Mutex<Result<Arc<Discovered>>>,
-    /// Held during a discovery. It has the time at which the last one ended.
+    /// The lock that is held during a discovery. It guards the time at which the last one ended.
     attempt: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
@@ -95,7 +97,8 @@ impl Provider {
         let document = &self.discover(|_| true).await?.document;
         let redirect = RedirectUrl::new(format!("{external_url}/auth/callback"));
         let methods = document.token_endpoint_auth_methods_supported.as_ref();
-        let has_basic = methods.is_none_or(|all| all.iter().any(|of| of == "client_secret_basic"));
+        let has_basic = methods
+            .is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic"));
         let client = oauth2::Client::new(ClientId::new(client_id.clone()))
             .set_auth_uri(document.authorization_endpoint.clone())
             .set_token_uri(document.token_endpoint.clone())
@@ -116,26 +119,32 @@ impl Provider {
         audiences: &[String],
         now_ms: i64,
     ) -> Result<Claims> {
-        let header = header_of(token);
-        let has_key = |keys: &SigningKeys| header.as_ref().is_none_or(|of| keys.find(of).is_some());
+        let header = parse_header(token);
+        let has_key =
+            |keys: &SigningKeys| header.as_ref().is_none_or(|header| keys.find(header).is_some());
         self.discover(has_key).await?.keys.verify(token, audiences, &self.options, now_ms)
     }
 
-    /// Returns `None` if the provider has no UserInfo endpoint.
+    /// Requests a user's claims from the provider's UserInfo endpoint. Returns `None` if it has no
+    /// such endpoint.
     pub(crate) async fn user_info(self: &Arc<Self>, token: &AccessToken) -> Result<Option<Claims>> {
         let discovered = self.discover(|_| true).await?;
         let Some(url) = &discovered.document.userinfo_endpoint else { return Ok(None) };
         Ok(Some(Claims(self.get(url, Some(token)).await?)))
     }
 
-    /// While the provider is down, the keys of the last discovery stay in use.
+    /// Returns the provider's discovery document and keys. It fetches them again if the cached ones
+    /// are old, or if `suffices` rejects their keys. While the provider is down, those of the last
+    /// discovery stay in use.
     async fn discover(
         self: &Arc<Self>,
         suffices: impl Fn(&SigningKeys) -> bool,
     ) -> Result<Arc<Discovered>> {
         let known = self.discovered.lock().clone().ok().filter(|known| suffices(&known.keys));
         let is_under_way = self.attempt.try_lock().is_err();
-        if let Some(known) = known.filter(|of| of.at.elapsed() < DISCOVER_EVERY || is_under_way) {
+        if let Some(known) = known
+            && (known.at.elapsed() < DISCOVER_EVERY || is_under_way)
+        {
             return Ok(known);
         }
         let mut attempt = self.attempt.clone().lock_owned().await;
@@ -175,10 +184,12 @@ impl Provider {
         let response =
             self.call(request.body(Vec::new()).map_err(SignInError::unavailable)?).await?;
         let status = response.status();
-        let parsed = serde_json::from_slice(response.body()).ok().filter(|_| status.is_success());
-        parsed.ok_or_else(|| {
-            SignInError::Unavailable(format!("{url} answers {status} without the expected JSON"))
-        })
+        if status.is_success()
+            && let Ok(parsed) = serde_json::from_slice(response.body())
+        {
+            return Ok(parsed);
+        }
+        Err(SignInError::Unavailable(format!("{url} answers {status} without the expected JSON")))
     }
 }
 
@@ -194,13 +205,15 @@ impl<'a> AsyncHttpClient<'a> for Provider {
             if is_https(&self.options.issuer) && !is_https(url) {
                 return Err(failed("it lacks TLS"));
             }
-            let headers = head.headers.iter();
-            let headers =
-                headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
+            let headers: Vec<_> = head
+                .headers
+                .iter()
+                .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
+                .collect();
             let request = Request {
                 method: head.method,
                 url: Some(url),
-                headers: &Vec::from_iter(headers),
+                headers: &headers,
                 body: vec![body.into()],
                 max_response_bytes: MAX_RESPONSE_BYTES,
                 ..Request::default()

@@ -18,9 +18,10 @@ use crate::error::{Result, SignInError};
 use crate::session::{CodeFlow, Sealed};
 use crate::sign_in::SignIn;
 
-/// The time that a user has for the provider's pages.
+/// The time that a user has to finish signing in at the provider.
 const FLOW_MS: i64 = 600_000;
-/// A longer link does not fit into the cookie, and leads to the overview.
+/// The maximum length in bytes of the link to which the browser returns after signing in. A longer
+/// one does not fit into the cookie, and leads to the overview instead.
 const MAX_RETURN_BYTES: usize = 2500;
 
 type Configured = Option<Arc<SignIn>>;
@@ -46,7 +47,8 @@ pub fn routes(sign_in: Configured) -> Routes {
 }
 
 async fn session(State(sign_in): State<Configured>, headers: HeaderMap) -> impl IntoResponse {
-    let login_url = sign_in.as_ref().map(|of| format!("{}/auth/login", of.options.external_url));
+    let login_url =
+        sign_in.as_ref().map(|sign_in| format!("{}/auth/login", sign_in.options.external_url));
     let user = match sign_in {
         Some(sign_in) => describe_user(&sign_in, &headers).await,
         None => None,
@@ -69,7 +71,7 @@ async fn describe_user(sign_in: &SignIn, headers: &HeaderMap) -> Option<Value> {
         "name": session.user.name,
         "needs_refresh": !is_valid,
         "is_operator": roles.iter().any(Role::is_operator),
-        "tenants": Vec::from_iter(tenants.iter().map(ToString::to_string)),
+        "tenants": tenants.iter().map(ToString::to_string).collect::<Vec<_>>(),
     }))
 }
 
@@ -78,7 +80,7 @@ async fn login(
     Query(query): Query<Parameters>,
 ) -> Result<Response> {
     let sign_in = sign_in.ok_or_else(SignInError::not_configured)?;
-    let return_to = Some(query.return_to).filter(|link| is_view(link)).unwrap_or_default();
+    let return_to = if is_view(&query.return_to) { query.return_to } else { String::new() };
     let (url, flow) = sign_in.begin_code_flow(return_to).await?;
     let cookie = Cookies(&sign_in.options).set(
         &flow_cookie(&flow.state),
@@ -145,7 +147,8 @@ pub(crate) fn is_view(link: &str) -> bool {
         && view.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 
-/// Several tabs can sign in at once. There are only 16 names, so the cookies cannot pile up.
+/// Returns the name of the cookie for the sign-in with this `state`. It varies so that several tabs
+/// can sign in at once. There are only 16 names, so the cookies cannot pile up.
 fn flow_cookie(state: &str) -> String {
     format!("flow-{:.1}", Fingerprint::of(state).to_string())
 }

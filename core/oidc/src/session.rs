@@ -16,7 +16,7 @@ pub(crate) struct User {
     /// The provider's permanent id of the user.
     pub(crate) subject: String,
     pub(crate) name: String,
-    /// Only the groups that the configuration names.
+    /// The user's groups, limited to those that the configuration names.
     pub(crate) groups: Vec<String>,
 }
 
@@ -40,7 +40,8 @@ pub(crate) struct CodeFlow {
 }
 
 pub(crate) trait Sealed: Serialize + DeserializeOwned {
-    /// It is part of the encryption, so one kind cannot pass for another.
+    /// The prefix of the sealed text. It is also an input of the encryption, so one kind of value
+    /// cannot pass for another.
     const PREFIX: &'static str;
 
     fn seal(&self, cipher: &Cipher) -> String {
@@ -73,7 +74,8 @@ impl User {
         Fingerprint::of(&self.subject)
     }
 
-    /// The name has the subject too, since users can change the rest at many providers.
+    /// Returns the user as a principal with the roles of their groups. Its name includes the
+    /// subject, since at many providers users can change the rest.
     pub(crate) fn principal(&self, options: &Options, expires_ms: i64) -> Principal {
         let roles = self.groups.iter().filter_map(|group| options.groups.get(group)).flatten();
         let subject = self.subject.escape_debug().to_string();
@@ -83,7 +85,7 @@ impl User {
 }
 
 impl Session {
-    /// The time after which it cannot be refreshed.
+    /// The time after which the session cannot be refreshed.
     pub(crate) fn ends_ms(&self, options: &Options) -> i64 {
         self.began_ms + options.session_lifetime_ms
     }

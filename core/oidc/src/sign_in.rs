@@ -27,12 +27,13 @@ use crate::error::{Result, SignInError};
 use crate::options::Options;
 use crate::provider::{Provider, Tokens};
 use crate::session::{CodeFlow, Sealed, Session, User};
-use crate::token::header_of;
+use crate::token::parse_header;
 
-/// The sign-ins that may wait for the provider at a time. Refreshes have as many slots again, which
-/// strangers cannot take.
+/// The most sign-ins that may wait for the provider at a time. Refreshes have as many slots of
+/// their own, which unauthenticated clients cannot take.
 const SLOTS: usize = 32;
-/// Browsers drop a larger cookie.
+/// The maximum size of a sealed session in bytes, since browsers drop a larger cookie. A session
+/// that exceeds it loses its refresh token.
 const MAX_SESSION_BYTES: usize = 4000;
 const ENDED: &str = "the session has ended: sign in again";
 
@@ -65,7 +66,8 @@ pub struct DeviceFlow {
 
 pub enum DevicePoll {
     Done(SignedIn),
-    /// The client has to ask again, and to lengthen its interval by this time.
+    /// The user has not confirmed yet. The client has to poll again, and to lengthen its interval
+    /// by this time.
     Pending(Duration),
 }
 
@@ -88,7 +90,7 @@ impl Authenticator for SignIn {
         let id_token = headers.get("x-id-token").and_then(|value| value.to_str().ok());
         let mut outcome = Ok(None);
         for token in [&*sent, id_token.unwrap_or_default()] {
-            if !matches!(outcome, Ok(Some(_))) && header_of(token).is_some() {
+            if !matches!(outcome, Ok(Some(_))) && parse_header(token).is_some() {
                 outcome = self.principal_for_token(token).await.map(Some);
             }
         }
@@ -97,7 +99,8 @@ impl Authenticator for SignIn {
 }
 
 impl SignIn {
-    /// Fails if a secret or a certificate cannot be read.
+    /// Sets up single sign-on, without contacting the provider. Fails if a secret or a certificate
+    /// cannot be read.
     pub fn new(
         options: Options,
         cluster: Cluster,
@@ -113,7 +116,8 @@ impl SignIn {
         vec![self.sign_ins.named("sign_ins"), self.refreshes.named("session_refreshes")]
     }
 
-    /// Returns the provider's URL to which the browser goes.
+    /// Begins a sign-in of the web UI. Returns the provider's URL to which the browser goes, and
+    /// the state that the browser has to keep meanwhile.
     pub(crate) async fn begin_code_flow(&self, return_to: String) -> Result<(String, CodeFlow)> {
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let nonce = new_secret();
@@ -134,7 +138,7 @@ impl SignIn {
         let request = client.exchange_code(AuthorizationCode::new(code));
         let tokens =
             request.set_pkce_verifier(flow.verifier).request_async(&*self.provider).await?;
-        self.session_of(tokens, Some(&flow.nonce), None).await
+        self.create_session(tokens, Some(&flow.nonce), None).await
     }
 
     pub async fn begin_device_flow(&self) -> Result<DeviceFlow> {
@@ -155,7 +159,8 @@ impl SignIn {
         })
     }
 
-    /// Asks the provider once. The client does the waiting, so that it holds no slot meanwhile.
+    /// Asks the provider once whether the user has confirmed a device flow. The client does the
+    /// waiting, so that it holds no slot meanwhile.
     pub async fn poll_device_flow(&self, sealed: &str) -> Result<DevicePoll> {
         let flow = StandardDeviceAuthorizationResponse::open(sealed, &self.cipher());
         let flow = flow.ok_or_else(|| SignInError::refused(ENDED))?;
@@ -169,12 +174,12 @@ impl SignIn {
         let polls =
             client.exchange_device_access_token(&flow).request_async(&*self.provider, sleep, None);
         tokio::select! {
-            tokens = polls => self.session_of(tokens?, None, None).await.map(DevicePoll::Done),
+            tokens = polls => self.create_session(tokens?, None, None).await.map(DevicePoll::Done),
             Some(next) = waits.recv() => Ok(DevicePoll::Pending(next.saturating_sub(flow.interval()))),
         }
     }
 
-    /// Asks the provider for the user's present groups.
+    /// Extends a session, and asks the provider for the user's current groups.
     pub async fn refresh(&self, sealed: &str) -> Result<SignedIn> {
         let session = self.open(sealed)?;
         let token = session.refresh_token.clone().ok_or_else(|| SignInError::refused(ENDED))?;
@@ -183,9 +188,10 @@ impl SignIn {
         self.catch_up().await?;
         let client = self.provider.client().await?;
         let tokens = client.exchange_refresh_token(&token).request_async(&*self.provider).await?;
-        let refreshed = self.session_of(tokens, None, Some(session)).await?;
+        let refreshed = self.create_session(tokens, None, Some(session)).await?;
         // A sign-out or a rotation of the CA may have ended the session meanwhile.
-        self.open(sealed).map(|_| refreshed)
+        self.open(sealed)?;
+        Ok(refreshed)
     }
 
     /// Ends all sessions of a user, and so also the copies of this one.
@@ -215,7 +221,8 @@ impl SignIn {
         Ok(())
     }
 
-    /// Like [`Self::check`], but only by what this core knows already.
+    /// Decrypts a session, and fails if it has ended. Unlike [`Self::check`], it relies on the
+    /// sign-outs that this core already knows.
     pub(crate) fn open(&self, sealed: &str) -> Result<Session> {
         let lasts = |session: &Session| {
             self.cluster.now_ms() < session.ends_ms(&self.options)
@@ -226,8 +233,12 @@ impl SignIn {
             .ok_or_else(|| SignInError::refused(ENDED))
     }
 
-    /// All cores have the CA's private key, and no edge has it. A core hears of a rotation before it
-    /// gets the new key. A new generation ends all sessions, since it can lack the last sign-outs.
+    /// Returns the cipher that seals sessions. It is derived from the CA's private key, which all
+    /// cores have, and no edge.
+    ///
+    /// The CA's fingerprint is an input too, since a core hears of a rotation before it gets the
+    /// new key. A new generation of the cluster ends all sessions, since it can lack the last
+    /// sign-outs.
     pub(crate) fn cipher(&self) -> Cipher {
         let Options { issuer, client_id, .. } = &self.options;
         let membership = self.cluster.membership();
@@ -253,8 +264,9 @@ impl SignIn {
         Ok(claims.user(options)?.principal(options, claims.expires_ms(options)))
     }
 
-    /// Makes a session from the provider's response. Only that to a refresh may lack an ID token.
-    async fn session_of(
+    /// Makes a session from the provider's token response. Only the response to a refresh may lack
+    /// an ID token.
+    async fn create_session(
         &self,
         tokens: Tokens,
         nonce: Option<&str>,

@@ -13,7 +13,8 @@ static RING: CryptoProvider = CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Only the first call has an effect.
+/// Installs ring as the process-wide crypto provider of `jsonwebtoken`. Only the first call has an
+/// effect.
 pub(crate) fn install() {
     let _ = RING.install_default();
 }

@@ -14,7 +14,7 @@ const MAX_TOKEN_BYTES: usize = 32 << 10;
 /// The values of the header `typ` in access tokens and ID tokens.
 const TOKEN_TYPES: [&str; 4] = ["jwt", "jose", "at+jwt", "id_token+jwt"];
 const MAX_KEYS: usize = 64;
-/// How far the provider's clock may be ahead.
+/// How far the provider's clock may be ahead of this core's, in seconds.
 const LEEWAY_S: u64 = 60;
 
 /// The provider's public keys, each with its id.
@@ -22,9 +22,13 @@ pub(crate) struct SigningKeys(Vec<(Option<String>, DecodingKey)>);
 
 pub(crate) struct Claims(pub(crate) Value);
 
-/// Returns `None` unless the text has the form of a signed token.
-pub(crate) fn header_of(token: &str) -> Option<Header> {
-    jsonwebtoken::decode_header(Some(token).filter(|token| token.len() <= MAX_TOKEN_BYTES)?).ok()
+/// Parses the header of a JWT without verifying it. Returns `None` unless the text has the form of
+/// a signed token.
+pub(crate) fn parse_header(token: &str) -> Option<Header> {
+    if token.len() > MAX_TOKEN_BYTES {
+        return None;
+    }
+    jsonwebtoken::decode_header(token).ok()
 }
 
 impl SigningKeys {
@@ -42,7 +46,8 @@ impl SigningKeys {
         )
     }
 
-    /// A token may lack the id of its key if there is only one.
+    /// Finds the key that a token's header names. A token may lack the id of its key if the
+    /// provider has only one.
     pub(crate) fn find(&self, header: &Header) -> Option<&DecodingKey> {
         let is_implied = header.kid.is_none() && self.0.len() == 1;
         self.0.iter().find(|(id, _)| *id == header.kid || is_implied).map(|(_, key)| key)
@@ -56,7 +61,7 @@ impl SigningKeys {
         now_ms: i64,
     ) -> Result<Claims> {
         let refused = |problem| SignInError::Refused(format!("the token {problem}"));
-        let header = header_of(token).ok_or_else(|| refused("is not a signed JWT"))?;
+        let header = parse_header(token).ok_or_else(|| refused("is not a signed JWT"))?;
         let key = self.find(&header).ok_or_else(|| refused("names no key of the provider"))?;
         let mut validation = Validation::new(header.alg);
         validation.set_audience(audiences);
@@ -88,7 +93,8 @@ impl SigningKeys {
     }
 }
 
-/// Providers sign other tokens with the same key, such as those that announce a sign-out.
+/// Whether a token is an access token or an ID token. Providers sign other tokens with the same
+/// key, such as those that announce a sign-out.
 fn is_credential(header: &Header, claims: &Claims) -> bool {
     let kind = header.typ.as_deref().unwrap_or("jwt").to_ascii_lowercase();
     TOKEN_TYPES.contains(&kind.trim_start_matches("application/"))
@@ -97,7 +103,7 @@ fn is_credential(header: &Header, claims: &Claims) -> bool {
 }
 
 impl Claims {
-    /// It is empty if the claim is missing.
+    /// Returns the value of a string claim, or an empty string if it is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.0[name].as_str().unwrap_or_default()
     }
@@ -116,12 +122,13 @@ impl Claims {
         self.0.get(name).or_else(|| name.split('.').try_fold(&self.0, |value, key| value.get(key)))
     }
 
-    /// Fails unless the user is in one of the configured groups.
+    /// Returns the user that the claims describe. Fails unless the user is in one of the configured
+    /// groups.
     pub(crate) fn user(&self, options: &Options) -> Result<User> {
         let claim = self.groups(options).unwrap_or(&Value::Null);
         let listed = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
         let groups = options.groups.keys().filter(|group| listed.iter().any(|own| own == *group));
-        let groups = Vec::from_iter(groups.cloned());
+        let groups: Vec<_> = groups.cloned().collect();
         let name = self.name();
         if groups.is_empty() {
             let problem =
@@ -134,10 +141,12 @@ impl Claims {
         Ok(User { subject: self.text("sub").into(), name, groups })
     }
 
-    /// It has no characters with which a user could imitate another one's id in the audit log.
+    /// Returns the user's display name: the email address, the user name or the subject. It has no
+    /// characters with which a user could imitate another one's id in the audit log.
     fn name(&self) -> String {
         let email = if self.0["email_verified"] == false { "" } else { self.text("email") };
-        let name = [email, self.text("preferred_username")].into_iter().find(|of| !of.is_empty());
+        let name =
+            [email, self.text("preferred_username")].into_iter().find(|name| !name.is_empty());
         let plain = |c: char| if c.is_alphanumeric() || "@.+-".contains(c) { c } else { '_' };
         name.unwrap_or(self.text("sub")).chars().map(plain).take(100).collect()
     }

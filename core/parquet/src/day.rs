@@ -20,8 +20,8 @@ pub(crate) struct Day<'a> {
     pub(crate) groups: Vec<(GroupId, Group)>,
 }
 
-/// The numbers of a day's spans. A late span raises the first, and a delete moves spans to the
-/// second, so every change of the day gives a pair that it has not had before.
+/// The numbers of a day's visible and deleted spans. A late span raises the first, and a delete
+/// moves spans to the second, so every change of the day gives a pair that it has not had before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DayCounts {
     pub(crate) visible: u64,
@@ -29,7 +29,8 @@ pub(crate) struct DayCounts {
 }
 
 impl<'a> Day<'a> {
-    /// Returns `None` if the day has expired, or is left only by the hour.
+    /// Finds the groups of the tenant's day that begins at `start_ms`. Returns `None` if the day
+    /// has expired, or only its hourly rollups are left.
     pub(crate) async fn open(
         view: View,
         tenant: &'a Tenant,
@@ -41,11 +42,10 @@ impl<'a> Day<'a> {
         let end_ms = start_ms + DAY_MS;
         let naming = Naming::default();
         let find = async {
-            let all = GroupSelector::new(&[], &naming);
-            let found = view.find_groups(tenant, &all, (start_ms, end_ms)).await?;
-            let mut groups = Vec::from_iter(
-                found.into_iter().map(|(id, group)| (id, Arc::unwrap_or_clone(group))),
-            );
+            let every_group = GroupSelector::new(&[], &naming);
+            let found = view.find_groups(tenant, &every_group, (start_ms, end_ms)).await?;
+            let mut groups: Vec<_> =
+                found.into_iter().map(|(id, group)| (id, Arc::unwrap_or_clone(group))).collect();
             // The other families count the same spans a second time.
             groups.retain(|(_, group)| matches!(group.family, Family::Spans | Family::Sum(_)));
             groups.sort_unstable_by(|(_, a), (_, b)| a.cmp(b));
@@ -60,7 +60,8 @@ impl<'a> Day<'a> {
         }))
     }
 
-    /// Counts the spans. It reads the hourly summaries where there are any, and decodes no buckets.
+    /// Counts the day's spans. It reads the hourly summaries where there are any, and decodes no
+    /// buckets.
     pub(crate) async fn counts(&self) -> tributary_disk::Result<DayCounts> {
         let mut counts = DayCounts::default();
         let ids = self.groups.iter().map(|(id, _)| *id);
@@ -96,8 +97,8 @@ impl<'a> Day<'a> {
             counters: false,
             cuts_ms: None,
         };
-        let ids = Vec::from_iter(groups.iter().map(|(id, _)| *id));
-        let columns = groups.iter().map(|(_, group)| Arc::new(GroupColumns::of(group)));
+        let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
+        let columns = groups.iter().map(|(_, group)| Arc::new(GroupColumns::new(group)));
         let mut minutes = Minutes { groups: columns.collect(), group: 0, rows: BTreeMap::new() };
         poll_off_runtime(self.view.read_windows(self.tenant, &ids, &request, &mut minutes)).await?;
         Ok(minutes.rows.into_values().collect())

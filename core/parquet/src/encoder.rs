@@ -46,7 +46,7 @@ const SCHEMA: &str = "
         }
     }";
 
-/// The size of the rows in memory from which they are encoded as a row group.
+/// The size in bytes of the buffered rows at which they are encoded as a row group.
 const ROW_GROUP_BYTES: usize = 32 << 20;
 
 pub(crate) struct Encoder {
@@ -76,13 +76,13 @@ impl Encoder {
         Ok(std::mem::take(self.file.inner_mut()))
     }
 
-    /// Returns the last bytes of the file.
+    /// Encodes the remaining rows and the footer, and returns these last bytes of the file.
     pub(crate) fn finish(mut self) -> Result<Vec<u8>> {
         self.write_row_group()?;
         self.file.into_inner()
     }
 
-    /// Writes the columns in the order of the schema.
+    /// Encodes the buffered rows as one row group, with the columns in the order of the schema.
     fn write_row_group(&mut self) -> Result<()> {
         self.row_bytes = 0;
         let rows = std::mem::take(&mut self.rows);
@@ -127,10 +127,11 @@ struct Columns<'a> {
 
 impl Columns<'_> {
     fn plain<T: DataType>(&mut self, value: impl Fn(&Row) -> T::T) -> Result<()> {
-        self.write::<T>(&Vec::from_iter(self.rows.iter().map(value)), None, None)
+        self.write::<T>(&self.rows.iter().map(value).collect::<Vec<_>>(), None, None)
     }
 
-    /// A number is zero in the rows to which it does not apply, so that a sum needs no filter.
+    /// Writes a column of doubles. It has zero in the rows for which `value` returns `None`, so
+    /// that a sum needs no filter.
     fn number(&mut self, value: impl Fn(&Row) -> Option<f64>) -> Result<()> {
         self.plain::<DoubleType>(|row| value(row).unwrap_or(0.0))
     }
@@ -171,7 +172,7 @@ fn calls(count: u64) -> f64 {
     count as f64 / SPAN_WEIGHT as f64
 }
 
-/// Converts a delta's sum of weighted microseconds.
+/// Converts a delta's sum of weighted microseconds to seconds.
 fn duration_seconds(sum: u128) -> f64 {
     sum as f64 / (SPAN_WEIGHT as f64 * 1e6)
 }

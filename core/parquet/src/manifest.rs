@@ -9,8 +9,8 @@ use tracing::warn;
 
 use crate::day::DayCounts;
 
-/// Readers of the table do not need the manifest. Without it, the files of all retained days are
-/// written again.
+/// The record of the state from which one shard has written a tenant's files. Readers of the export
+/// do not need it. Without it, the files of all retained days are written again.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// The revision of each month whose files were all up to date, by the month's start in

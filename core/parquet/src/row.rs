@@ -5,8 +5,8 @@ use std::sync::Arc;
 use parquet::data_type::ByteArray;
 use tributary_model::{Delta, Family, Group, Layout, Naming, StatusCode};
 
-/// The numbers are in the units of a [`Delta`], so that they are rounded only once, when they are
-/// encoded.
+/// One row of the export: the spans of one group in one minute. The numbers are in the units of a
+/// [`Delta`], so that they are rounded only once, when they are encoded.
 pub(crate) struct Row {
     pub(crate) group: Arc<GroupColumns>,
     /// The start of the minute.
@@ -69,7 +69,7 @@ impl Row {
 }
 
 impl GroupColumns {
-    pub(crate) fn of(group: &Group) -> Self {
+    pub(crate) fn new(group: &Group) -> Self {
         let naming = Naming::default();
         let mut labels = naming.labels(group);
         let fixed_labels = [naming.service, naming.span_name, naming.kind, naming.status]

@@ -16,7 +16,7 @@ use crate::shard_table::ShardTable;
 
 /// The longest delay before the service retries a failed update, or notices that the core leads
 /// another shard.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct ParquetService {
@@ -54,7 +54,7 @@ impl ParquetService {
                 let failing_shards = failures.len();
                 warn!(failing_shards, shard = shard.0, %error, "cannot update the table; trying again within a minute");
             }
-            sleep(options.every.min(MAX_PAUSE)).await;
+            sleep(options.every.min(MAX_DELAY)).await;
         }
     }
 }

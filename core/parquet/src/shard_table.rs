@@ -32,7 +32,7 @@ impl ShardTable<'_> {
         let tenants = {
             let view = self.view()?;
             let has_groups = |tenant: &Tenant| view.layouts(tenant).next().is_some();
-            Vec::from_iter(view.tenants().into_iter().filter(has_groups))
+            view.tenants().into_iter().filter(has_groups).collect::<Vec<_>>()
         };
         for tenant in tenants {
             self.update_tenant(&tenant).await?;
@@ -40,7 +40,8 @@ impl ShardTable<'_> {
         Ok(())
     }
 
-    /// The manifest is saved after the files, so it never claims more than they hold.
+    /// Rewrites the files of a tenant's days that have changed. The manifest is saved after the
+    /// files, so it never claims more than they hold.
     async fn update_tenant(&self, tenant: &Tenant) -> Result<(), ExportError> {
         let bucket = &*self.options.bucket;
         let path = Path::from(format!("_manifests/{tenant}/shard-{:02}.json", self.shard.0));
@@ -113,8 +114,9 @@ impl ShardTable<'_> {
 
     fn check_leadership(&self) -> Result<(), ExportError> {
         let cluster = self.cluster;
-        let leads =
-            cluster.leader(self.shard) == Some(cluster.id()) && cluster.is_current(self.shard);
-        leads.then_some(()).ok_or(ExportError::NotLeader)
+        if cluster.leader(self.shard) != Some(cluster.id()) || !cluster.is_current(self.shard) {
+            return Err(ExportError::NotLeader);
+        }
+        Ok(())
     }
 }

@@ -14,7 +14,8 @@ const PART_BYTES: usize = 8 << 20;
 
 pub(crate) struct Upload<'a> {
     bucket: &'a dyn ObjectStore,
-    /// Where the bytes are sent. It differs from the destination only in a folder.
+    /// The path to which the bytes are sent. In a folder it is a staging file, and otherwise the
+    /// destination itself.
     path: Path,
     destination: Path,
     multipart: Option<Box<dyn MultipartUpload>>,
@@ -59,7 +60,8 @@ impl<'a> Upload<'a> {
         Ok(self.bytes)
     }
 
-    /// Tries to remove the parts that were sent. The caller reports the error that led to this.
+    /// Aborts the upload, and tries to remove the parts that were sent. It ignores errors, since
+    /// the caller reports the one that led to this.
     pub(crate) async fn abort(self) {
         if let Some(mut multipart) = self.multipart {
             let _ = multipart.abort().await;

@@ -14,14 +14,16 @@ use super::LocalCopy;
 use super::error::CopyError;
 
 const SHARD: ShardId = ShardId(0);
-/// The messages that are proposed at once: a flush for the usual number of shards.
-const RUN_MESSAGES: usize = 64;
-/// The least time between two requests for labels. The cores get these too, at a cost.
+/// The most messages that are proposed at once: a flush for the usual number of shards.
+const MAX_MESSAGES: usize = 64;
+/// The minimum interval between two requests to the edge to send its labels again. The cores get
+/// those labels too, at a cost.
 const LABELS_EVERY: Duration = Duration::from_secs(300);
-/// The first watermark of a new copy is this far behind the clock.
+/// How far the first watermark of a new copy is behind the clock.
 const FIRST_LAG_MS: i64 = 15_000;
 
-/// Returns when a shutdown is requested and the queue is empty.
+/// Moves the edge's messages from the copy's queue to its shard. Returns when a shutdown is
+/// requested and the queue is empty.
 pub(super) async fn feed(
     copy: &LocalCopy,
     cluster: &Cluster,
@@ -33,7 +35,7 @@ pub(super) async fn feed(
     let mut labels_asked = Instant::now();
     let mut seq = Seq(0);
     loop {
-        let mut messages = copy.queue.take(RUN_MESSAGES);
+        let mut messages = copy.queue.take(MAX_MESSAGES);
         if messages.is_empty() {
             tokio::select! {
                 biased;
@@ -41,10 +43,12 @@ pub(super) async fn feed(
                 () = shutdown.requested() => return Ok(()),
             }
         }
-        messages.iter_mut().for_each(|message| renumber(message, producer, &mut seq));
+        for message in &mut messages {
+            renumber(message, producer, &mut seq);
+        }
         let is_batch = |message: &ProducerMessage| matches!(message, ProducerMessage::Batch(_));
-        for run in messages.chunk_by(|first, next| is_batch(first) && is_batch(next)) {
-            let acks = match run {
+        for chunk in messages.chunk_by(|first, next| is_batch(first) && is_batch(next)) {
+            let acks = match chunk {
                 [message] => vec![cluster.propose(SHARD, message.clone()).await],
                 batches => cluster.propose_run(SHARD, batches).await,
             };
@@ -75,13 +79,14 @@ async fn replace_producers(
     let closes = earlier
         .iter()
         .map(|open| ProducerMessage::Close { producer: open.id(producer.edge), after: Seq(0) });
-    for message in Vec::from_iter([first].into_iter().chain(closes)) {
+    for message in [first].into_iter().chain(closes).collect::<Vec<_>>() {
         cluster.propose(SHARD, message).await.map_err(CopyError::shard)?;
     }
     Ok(())
 }
 
-/// `seq` is the number of the producer's last batch.
+/// Rewrites a message of the edge as one of the copy's own producer, for the copy's only shard.
+/// `seq` is the number of that producer's last batch, and is advanced for a batch.
 fn renumber(message: &mut ProducerMessage, own: ProducerId, seq: &mut Seq) {
     match message {
         ProducerMessage::Batch(batch) => {

@@ -25,9 +25,11 @@ use super::state::{SavedState, load_rules, save_rules};
 use crate::running::CoreHandle;
 
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// It outlasts the change to another core, which takes up to ten seconds.
+/// How long a response of a core keeps the copy from taking over the alerts. It outlasts a failover
+/// to another core, which takes up to ten seconds.
 const LEASE: Duration = Duration::from_secs(20);
-/// The age of the oldest unacknowledged batch from which the cores do not watch the edge's data.
+/// The age of the oldest unacknowledged batch, in seconds, from which the edge has a backlog. The
+/// cores then do not see its current data, so their responses do not renew the lease.
 const BACKLOG_SECONDS: u64 = 10;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -74,11 +76,11 @@ impl<'a> Follower<'a> {
         core.rules.replace_with(&rules).await.map_err(CopyError::change)?;
         loop {
             // After a copy was deleted, its tenants keep their rules until they have data again.
-            let tenants =
-                tenants_with_data(core).into_iter().chain(core.rules.tenants_with_files());
+            let mut tenants = tenants_with_data(core);
+            tenants.extend(core.rules.tenants_with_files());
             let request = UpdateCopy {
                 edge: edge.id().0.to_vec().into(),
-                tenants: BTreeSet::from_iter(tenants).iter().map(Tenant::to_string).collect(),
+                tenants: tenants.iter().map(Tenant::to_string).collect(),
                 rules_version: rules.version,
                 next_delete: *self.next_delete.lock(),
                 ..UpdateCopy::default()
@@ -105,7 +107,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// A delete that is repeated changes nothing.
+    /// Applies the deletes of an update from the cores to the copy. Deletes are idempotent, so one
+    /// may be repeated.
     async fn delete(&self, core: &CoreHandle, update: CopyUpdate) -> Result<(), CopyError> {
         if update.has_missed_deletes {
             return Err(CopyError::MissedDeletes);
@@ -130,9 +133,11 @@ impl<'a> Follower<'a> {
             for name in tenants {
                 let known = present.tenants.get(&name);
                 // The copy's own defaults are those of a new cluster.
-                let with_old_defaults =
-                    || (!wanted.has_collector_defaults).then(TenantSpec::default);
-                let spec = wanted.tenants.get(&name).cloned().or_else(with_old_defaults);
+                let spec = match wanted.tenants.get(&name) {
+                    Some(spec) => Some(spec.clone()),
+                    None if wanted.has_collector_defaults => None,
+                    None => Some(TenantSpec::default()),
+                };
                 let spec = spec.map(|spec| TenantSpec {
                     revision: known.map_or(0, |known| known.revision),
                     retention: shortened(spec.retention, longest_ms),
@@ -186,7 +191,8 @@ fn tenants_with_data(core: &CoreHandle) -> BTreeSet<Tenant> {
     core.cluster.store().views().iter().flat_map(View::tenants).collect()
 }
 
-/// Leaves of a tenant's retention what is shorter than that of the copy.
+/// Returns a tenant's retention with only those periods that are shorter than `longest_ms`, the
+/// retention of the copy.
 fn shortened(own: Retention, longest_ms: u64) -> Retention {
     let shorter = |kept_ms: Option<u64>| kept_ms.filter(|kept_ms| *kept_ms < longest_ms);
     Retention {

@@ -39,10 +39,11 @@ use crate::running::{Core, CoreHandle};
 
 /// The backoff before a copy starts again. It doubles with each failure in a row.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
-/// A copy that fails after it has run for this long has not failed twice in a row.
+/// How long a copy must have run for its next failure not to count as a repeated one.
 const STABLE_AFTER: Duration = Duration::from_secs(600);
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// A shortage of memory that is over sooner comes from a burst of requests.
+/// How long the edge may be short of memory before the copy is stopped. A shorter shortage comes
+/// from a burst of requests.
 const MAX_MEMORY_SHORTAGE: Duration = Duration::from_secs(10);
 /// The time that expired data gets to leave the disk, before the retention is shortened again.
 const SHORTEN_EVERY: Duration = Duration::from_secs(3600);
@@ -64,18 +65,20 @@ pub struct LocalCopy {
 
 #[derive(Clone, Default)]
 pub struct CopyStatus {
-    /// `None` while the copy does not run.
+    /// The copy's embedded core, or `None` while the copy is not running.
     pub core: Option<CoreHandle>,
-    /// Why the copy has ended last, until it runs again.
+    /// The error with which the copy has last stopped. It is cleared when the copy runs again.
     pub failure: Option<String>,
-    /// Why it has no current rules, if the cores say so.
+    /// The error of the last request to the cores for updates, which is why the copy has no current
+    /// rules. `None` if that request has succeeded.
     pub refusal: Option<String>,
     pub takeover: Takeover,
     pub used_bytes: u64,
 }
 
 impl LocalCopy {
-    /// A shutdown has to come after the edge's last flush.
+    /// Runs the copy until a shutdown, and restarts it after failures. The shutdown has to come
+    /// after the edge's last flush.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let copy = Arc::new(self);
@@ -131,7 +134,7 @@ impl LocalCopy {
             let follower = Follower::load(&self).await;
             let (environment, mut options) = self.host.open().await.map_err(CopyError::Open)?;
             options.member.shards = 1;
-            options.member.settings.retention = retention_of(self.retention_days);
+            options.member.settings.retention = uniform_retention(self.retention_days);
             options.rules.takeover = Some(follower.takeover());
             options.standby = standby;
             let mut core = tokio::select! {
@@ -155,7 +158,8 @@ impl LocalCopy {
         })
     }
 
-    /// Fails when the shard has, or the copy is too large. Before that, it gives up its oldest days.
+    /// Monitors the copy's resources, and fails if its shard has failed, memory is short, or it is
+    /// too large. As it nears its size limit, it shortens the retention by a day at a time.
     async fn watch_over(&self, core: &CoreHandle) -> Result<(), CopyError> {
         let mut days = self.retention_days;
         let mut shorten_at = Instant::now();
@@ -176,14 +180,15 @@ impl LocalCopy {
                 warn!(days, "the local copy keeps fewer days, to stay below local_copy.max_size");
                 let from = core.control.settings.get();
                 let mut to = from;
-                to.retention = retention_of(days);
+                to.retention = uniform_retention(days);
                 core.control.settings.change(from, to, true).await.map_err(CopyError::change)?;
             }
             sleep(CHECK_EVERY).await;
         }
     }
 
-    /// Returns the size of the copy, in bytes.
+    /// Returns the size of the copy in bytes, or an error if it is too large or the disk is nearly
+    /// full.
     async fn check_space(&self) -> Result<u64, CopyError> {
         let CopySpace { used_bytes, is_disk_nearly_full } = self.host.space().await;
         self.status.send_if_modified(|status| {
@@ -200,8 +205,9 @@ impl LocalCopy {
     }
 }
 
-/// All resolutions expire together, so there are no rollups.
-fn retention_of(days: u64) -> RetentionPolicy {
+/// Returns a policy that keeps all resolutions for the same number of days, so that there are no
+/// rollups.
+fn uniform_retention(days: u64) -> RetentionPolicy {
     let kept = tributary_model::Duration::days(days);
     RetentionPolicy { raw: kept, minutes: kept, hours: kept, exemplars: kept, samples: kept }
 }

@@ -125,7 +125,7 @@ impl Site {
         node
     }
 
-    /// The log object with the second of these batches.
+    /// The log object with the second of the batches that `with_three_batches` has sent.
     pub(crate) async fn second_log_object(&self) -> Path {
         self.names("log").await.into_iter().nth_back(1).expect("there are three")
     }
@@ -140,7 +140,9 @@ impl Site {
     /// Flips a bit at the end of an object, which no listing shows. A second call repairs it.
     pub(crate) async fn flip(&self, path: &Path) {
         let mut content = self.take(path).await;
-        content.last_mut().into_iter().for_each(|last| *last ^= 1);
+        if let Some(last) = content.last_mut() {
+            *last ^= 1;
+        }
         self.objects.put(path, content.into()).await.expect("the bucket is in memory");
     }
 
@@ -169,13 +171,13 @@ impl Node {
     }
 
     pub(crate) async fn send(&self, seqs: impl IntoIterator<Item = u64>) {
-        for (seq, shard) in
-            seqs.into_iter().flat_map(|seq| (0..SHARDS).map(move |shard| (seq, shard)))
-        {
-            assert_eq!(
-                self.handle().cluster.store().propose(ShardId(shard), batch(shard, seq)).await,
-                Ok(Ack::Applied)
-            );
+        for seq in seqs {
+            for shard in 0..SHARDS {
+                assert_eq!(
+                    self.handle().cluster.store().propose(ShardId(shard), batch(shard, seq)).await,
+                    Ok(Ack::Applied)
+                );
+            }
         }
     }
 

@@ -21,7 +21,10 @@ async fn elect(core: &Core, candidates: &[(&str, &str)]) -> Vec<String> {
     let request = ElectReplicas { tenant: "default".into(), candidates };
     let response = HaPairs(core.handle().cluster.clone()).elect(request).await;
     let elected = response.expect("the core decides").elected;
-    elected.iter().map(|one| format!("{} {}", one.replica, one.age().as_secs())).collect()
+    elected
+        .iter()
+        .map(|elected| format!("{} {}", elected.replica, elected.age().as_secs()))
+        .collect()
 }
 
 #[tokio::test]
@@ -42,9 +45,9 @@ async fn each_pair_keeps_its_replica_until_that_has_not_renewed_for_30_seconds()
 async fn a_pair_beyond_the_limit_has_no_replica_until_others_are_forgotten() {
     let clock = Arc::new(ManualClock::at_ms(0));
     let core = start(MemoryDisk::new(), clock.clone(), Options::default()).await;
-    let pairs = Vec::from_iter((0..Limit::HA_CLUSTERS.allowed).map(|pair| pair.to_string()));
+    let pairs: Vec<_> = (0..Limit::HA_CLUSTERS.allowed).map(|pair| pair.to_string()).collect();
     for pairs in pairs.chunks(Limit::WRITE_HA_REPLICAS.allowed) {
-        elect(&core, &Vec::from_iter(pairs.iter().map(|pair| (pair.as_str(), "a")))).await;
+        elect(&core, &pairs.iter().map(|pair| (pair.as_str(), "a")).collect::<Vec<_>>()).await;
     }
     assert_eq!(elect(&core, &[("new", "a"), ("0", "b")]).await, [" 0", "a 0"]);
     clock.set_ms(3_600_000);

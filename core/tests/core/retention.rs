@@ -53,8 +53,8 @@ impl World {
             delta.observe(&layout, 1_000_000);
             let noon = |day| (WindowEnd(day * DAY_MS + DAY_MS / 2), delta.clone());
             let id = group.id(&tenant);
-            let of_group = GroupContent { group, windows: (0..days).map(noon).collect() };
-            content.tenant(&tenant).layout(layout.id(), &layout).groups.insert(id, of_group);
+            let group_content = GroupContent { group, windows: (0..days).map(noon).collect() };
+            content.tenant(&tenant).layout(layout.id(), &layout).groups.insert(id, group_content);
         }
         let mut parts = content.with_aggregates().by_shard(handle.shards());
         for shard in 0..handle.shards() {
@@ -67,8 +67,8 @@ impl World {
                 watermark_ms: days * DAY_MS,
                 payload: Bytes::from(part.encode()),
             };
-            let answer = handle.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
-            assert_eq!(answer, Ok(Ack::Applied));
+            let ack = handle.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
+            assert_eq!(ack, Ok(Ack::Applied));
         }
         World { core, disk, clock }
     }
@@ -96,8 +96,8 @@ impl World {
             start: 0,
             end: 10 * DAY_MS,
         };
-        let answer = source.select(&selection).await.expect("valid");
-        let points = answer.series[0].times.iter().zip(&answer.series[0].values);
+        let selected = source.select(&selection).await.expect("valid");
+        let points = selected.series[0].times.iter().zip(&selected.series[0].values);
         let noons = points.filter(|(time, _)| **time % DAY_MS == DAY_MS / 2);
         noons.map(|(time, value)| (time / DAY_MS, *value)).collect()
     }

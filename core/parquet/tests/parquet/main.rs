@@ -18,7 +18,7 @@ async fn a_row_has_the_weighted_spans_of_one_group_and_minute() {
     let mut sampled = Delta::default();
     sampled.observe_weighted(&Layout::default(), 1_000_000_000, 5 * SPAN_WEIGHT / 2);
     let tokens = Group { family: Family::Sum("input_tokens".into()), ..group("chat") };
-    let of_tokens = Delta {
+    let token_delta = Delta {
         sum: tributary_model::Amount::from_whole(700).0 * u128::from(SPAN_WEIGHT),
         buckets: Vec::new(),
         ..span(0)
@@ -31,12 +31,12 @@ async fn a_row_has_the_weighted_spans_of_one_group_and_minute() {
             // The window that ends at midnight belongs to the last minute of the day before.
             (cart.clone(), DAY_MS, sampled),
             (cart, DAY_MS + 10_000, span(0)),
-            (tokens, MINUTE_MS, of_tokens),
+            (tokens, MINUTE_MS, token_delta),
             (instance, MINUTE_MS, span(1)),
         ])
         .await;
     world.update().await;
-    let rows = Vec::from_iter(world.rows("1970-01-01").await.iter().map(ToString::to_string));
+    let rows: Vec<_> = world.rows("1970-01-01").await.iter().map(ToString::to_string).collect();
     expect_test::expect![[r#"
         {minute: 1970-01-01 23:59:00.000 +00:00, service_name: "cart", span_name: "GET /", span_kind: "SPAN_KIND_UNSPECIFIED", status_code: "STATUS_CODE_ERROR", labels: {"error_type" -> "timeout", "region" -> "eu"}, calls: 4.5, errors: 4.5, seen_spans: 3, duration_seconds: 200003.5, input_tokens: 0E0, output_tokens: 0E0, sum_name: "", sum_value: 0E0, buckets: [{lower_seconds: 0.917004043, upper_seconds: 1.0, calls: 3.5}, {lower_seconds: 131072.0, upper_seconds: inf, calls: 1.0}]}
         {minute: 1970-01-01 00:00:00.000 +00:00, service_name: "chat", span_name: "", span_kind: "", status_code: "", labels: {}, calls: 0E0, errors: 0E0, seen_spans: 0, duration_seconds: 0E0, input_tokens: 700.0, output_tokens: 0E0, sum_name: "input_tokens", sum_value: 700.0, buckets: []}"#]].assert_eq(&rows.join("\n"));

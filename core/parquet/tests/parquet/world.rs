@@ -76,10 +76,10 @@ impl World {
         let mut content = DeltaSet::default();
         let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
         for (group, end_ms, delta) in deltas {
-            let of_group = groups
+            let group_content = groups
                 .entry(group.id(&tenant))
                 .or_insert(GroupContent { group, windows: BTreeMap::new() });
-            of_group.windows.insert(WindowEnd(end_ms), delta);
+            group_content.windows.insert(WindowEnd(end_ms), delta);
         }
         let content = content.with_aggregates();
         self.batches += 1;
