@@ -14,13 +14,15 @@ use crate::subject::{ENVIRONMENTS, REGION, Slice, Subject, Target};
 use crate::timeline::HOUR_MS;
 use crate::totals::Totals;
 
-/// Beyond so many names, the services that have no requests at present are forgotten.
+/// The number of known service names above which those without requests at present are forgotten.
 const MAX_SERVICES: usize = 10_000;
 
-/// The counts of a tenant. Tests and benchmarks generate them, to examine weeks within minutes.
+/// The source of a tenant's request and call counts. Tests and benchmarks implement it with
+/// generated counts, to examine weeks within minutes.
 #[async_trait]
 pub trait Aggregates: Sync {
-    /// Passes the rows to `visit`. Several of them may have the same subject.
+    /// Reads the totals that `query` asks for, and passes each row to `visit`. Several rows may
+    /// have the same subject.
     async fn read(
         &self,
         query: Query<'_>,
@@ -28,7 +30,7 @@ pub trait Aggregates: Sync {
         visit: &mut (dyn for<'r> FnMut(Row<'r>) + Send),
     ) -> Result<(), SourceError>;
 
-    /// The requests of all services in each step. The period is a whole number of steps.
+    /// Counts the requests of all services in each step. The period is a whole number of steps.
     async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError>;
 
     /// Searches the labels that account for a change.
@@ -52,20 +54,24 @@ pub struct Query<'a> {
     pub range_ms: i64,
 }
 
+/// The services and calls that a [`Query`] reads.
 #[derive(Clone, Copy, Debug)]
 pub enum Targets<'a> {
     All,
-    /// All services, and the calls to databases, queues and models, whose names last.
+    /// All services, and the calls to databases, queues and models, whose names are stable over
+    /// days.
     Lasting,
-    /// The totals of one target need no squares and logarithms.
+    /// A single service or pair of caller and callee. Its totals need no squares and logarithms.
     One(&'a Target),
 }
 
+/// The totals of one target in one slice, step by step, as the result of a [`Query`].
 pub struct Row<'a> {
-    /// It has one environment and one region.
+    /// The environment and the region of the row. Neither is `None`.
     pub slice: &'a Slice,
     pub target: &'a Target,
-    /// The steps that have requests, in ascending order. The totals have no duration.
+    /// The index and the totals of each step that has requests, in ascending order. The totals have
+    /// no duration.
     pub steps: &'a [(usize, Totals)],
 }
 
@@ -73,7 +79,8 @@ pub struct Row<'a> {
 #[derive(Default)]
 pub struct Names {
     callees: Callees,
-    /// The hour for which they were read last. Those of later pods were added since.
+    /// The hour, counted from the epoch, for which `callees` was last read in full. The names of
+    /// later pods have been added since.
     hour: Option<i64>,
     services: BTreeSet<String>,
 }
@@ -81,8 +88,9 @@ pub struct Names {
 /// Converts series to totals.
 #[derive(Default)]
 pub(crate) struct TotalsReader<'a> {
-    /// The bounds of the latest series, and the totals of one request in each of their buckets.
+    /// The bucket bounds of the series that was converted last.
     bounds: &'a [f64],
+    /// For each bucket of `bounds`, the totals of one request in that bucket.
     bucket_totals: Vec<Totals>,
     steps: Vec<(usize, Totals)>,
 }
@@ -97,7 +105,7 @@ impl Aggregates for Reader<'_> {
     ) -> Result<(), SourceError> {
         let service = &self.naming.service;
         let requests = Scope::requests(Family::Spans);
-        let calls = Scope::of(Family::Dependencies);
+        let calls = Scope::new(Family::Dependencies);
         let scopes = match query.targets {
             Targets::All => vec![requests, calls],
             Targets::Lasting => {
@@ -109,17 +117,19 @@ impl Aggregates for Reader<'_> {
             }
         };
         for scope in scopes {
-            let all = self.read_scope(&scope, query).await?;
+            let scope_series = self.read_scope(&scope, query).await?;
             if !scope.has_calls() {
                 if names.services.len() > MAX_SERVICES && matches!(query.targets, Targets::All) {
                     names.services.clear();
                 }
-                names.services.extend(all.iter().map(|series| self.service_of(&series.labels)));
+                names
+                    .services
+                    .extend(scope_series.iter().map(|series| self.service_of(&series.labels)));
             } else if matches!(query.targets, Targets::All) {
-                names.learn(self, &all, query).await?;
+                names.learn(self, &scope_series, query).await?;
             }
             let mut totals = TotalsReader::default();
-            for series in &all {
+            for series in &scope_series {
                 let target = if scope.has_calls() {
                     let is_service = |name: &str| names.services.contains(name);
                     let [caller, callee] = nodes(self, &names.callees, series, is_service);
@@ -129,7 +139,11 @@ impl Aggregates for Reader<'_> {
                 };
                 if !matches!(query.targets, Targets::One(wanted) if *wanted != target) {
                     let steps = totals.steps(self, series);
-                    visit(Row { slice: &Slice::of(&series.labels), target: &target, steps });
+                    visit(Row {
+                        slice: &Slice::from_labels(&series.labels),
+                        target: &target,
+                        steps,
+                    });
                 }
             }
         }
@@ -156,13 +170,14 @@ impl Aggregates for Reader<'_> {
 }
 
 impl Reader<'_> {
-    /// The calls from one node to another. Those of a queue are counted by its consumer.
+    /// The scope of the calls from one node to another. Calls from a queue are counted by its
+    /// consumer.
     fn calls_between(&self, caller: &Node, callee: &Node, names: &Names) -> Scope {
         let is_consumed = caller.kind != PeerKind::Service;
         let (service, peer) = if is_consumed { (callee, caller) } else { (caller, callee) };
         let op = if is_consumed { MatchOp::Regex } else { MatchOp::NotRegex };
         let peers = names.callees.peer_pattern(&BTreeSet::from([peer.name.clone()]));
-        Scope::of(Family::Dependencies)
+        Scope::new(Family::Dependencies)
             .with(&self.naming.service, &service.name)
             .with_any(&self.naming.kind, op, [SpanKind::Consumer.name()])
             .with_pattern(PEER, MatchOp::Regex, peers)
@@ -181,13 +196,13 @@ impl Reader<'_> {
         let start = start_ms + range_ms;
         let steps = Steps { start, end: start + (steps as i64 - 1) * step_ms, step: step_ms };
         let needs_buckets = !matches!(targets, Targets::One(_));
-        self.histograms(scope, by(&labels), (steps, range_ms), needs_buckets).await
+        self.histograms(scope, by(&labels), steps, range_ms, needs_buckets).await
     }
 }
 
 impl Names {
-    /// Reads all names once an hour, since addresses are used again. In between, it looks up only
-    /// those that are new.
+    /// Learns which services are behind the addresses in `calls`. It reads all names once an hour,
+    /// since addresses are reused. In between, it looks up only new addresses.
     async fn learn(
         &mut self,
         reader: &Reader<'_>,
@@ -198,7 +213,8 @@ impl Names {
         let range = query.start_ms..query.start_ms + query.steps as i64 * query.step_ms;
         let hour = Some(range.end.div_euclid(HOUR_MS));
         let addresses = calls.iter().filter(|series| series.labels.get(PEER_KIND).is_none());
-        let addresses = BTreeSet::from_iter(addresses.filter_map(|series| series.labels.get(PEER)));
+        let addresses: BTreeSet<_> =
+            addresses.filter_map(|series| series.labels.get(PEER)).collect();
         if addresses.is_empty() {
             return Ok(());
         }
@@ -212,7 +228,8 @@ impl Names {
 }
 
 impl<'a> TotalsReader<'a> {
-    /// The steps that have requests. A series has only failures, or none.
+    /// Converts a series to the index and the totals of each step that has requests. The requests
+    /// of one series have either all failed or all succeeded.
     pub(crate) fn steps(
         &mut self,
         reader: &Reader<'_>,
@@ -222,9 +239,12 @@ impl<'a> TotalsReader<'a> {
         if self.bucket_totals.is_empty() || !std::ptr::eq(self.bounds, series.bounds()) {
             self.bounds = series.bounds();
             // This is about the middle of each bucket.
-            let of_bucket = |bound: &f64| Totals::of(1.0, 0.96 * bound * unit_ms, false);
-            self.bucket_totals =
-                self.bounds.iter().chain(self.bounds.last()).map(of_bucket).collect();
+            self.bucket_totals = self
+                .bounds
+                .iter()
+                .chain(self.bounds.last())
+                .map(|bound| Totals::of(1.0, 0.96 * bound * unit_ms, false))
+                .collect();
         }
         let failed = f64::from(series.labels.get(&reader.naming.status) == Some(FAILED));
         self.steps.clear();
@@ -232,10 +252,10 @@ impl<'a> TotalsReader<'a> {
         series.each_step(|buckets| {
             let requests = series.calls[step];
             if requests > 0.0 {
-                let of_bucket = |(bucket, units): &(usize, u64)| {
-                    self.bucket_totals[*bucket].scaled(*units as f64)
-                };
-                let spread: Totals = buckets.iter().map(of_bucket).sum();
+                let spread: Totals = buckets
+                    .iter()
+                    .map(|(bucket, units)| self.bucket_totals[*bucket].scaled(*units as f64))
+                    .sum();
                 // If a step is shorter than a rollup, its requests are a share of the histogram.
                 let spread = spread.scaled(requests / spread.requests.max(1.0));
                 let seen = series.seen[step];
@@ -251,8 +271,8 @@ impl<'a> TotalsReader<'a> {
     }
 }
 
-/// The caller and the callee of a series. A name stands for one node, also if a span calls a
-/// service a database.
+/// Returns the caller and the callee of a series of calls. A name stands for one node: a known
+/// service stays a service, even if a span calls it a database.
 pub(crate) fn nodes(
     reader: &Reader<'_>,
     callees: &Callees,

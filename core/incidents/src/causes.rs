@@ -24,15 +24,18 @@ use crate::totals::Compared;
 /// The number of outcomes of failures that are distinguished. All less frequent ones count as one
 /// without labels.
 const MAX_OUTCOMES: usize = 8;
-/// Instances are named if the share of their requests that are affected is this many times as high
-/// as with the best labels of spans.
+/// Instances are named as the cause if the affected share of their requests is more than this many
+/// times as high as with the best labels of spans.
 const CLEARER: f64 = 1.3;
 /// The share of the requests from which on a version or a cause stands for all of them.
 pub(crate) const NEARLY_ALL: f64 = 0.8;
-/// A change is compared with a time before it that is as long, within these limits.
+/// The shortest earlier period with which a change is compared. Within the limits, that period is
+/// as long as the change.
 const MIN_EARLIER_MS: i64 = 20 * 60_000;
+/// The longest earlier period with which a change is compared.
 const MAX_EARLIER_MS: i64 = HOUR_MS;
-/// Requests count as slow above one of these tenths of a power of ten, in milliseconds.
+/// The candidate bounds above which requests count as slow, in tenths of a power of ten
+/// milliseconds. For example, 15 stands for 1.5 ms, 15 ms, 150 ms and so on.
 const ROUND_TENTHS: [f64; 6] = [10.0, 15.0, 20.0, 30.0, 50.0, 70.0];
 
 /// All times are in milliseconds. For traffic, the counts are those of all requests.
@@ -89,23 +92,24 @@ pub struct Question {
     pub(crate) kind: ChangeKind,
     pub(crate) now: Period,
     pub(crate) earlier: Period,
-    /// The share of the counted requests that were seen.
+    /// The share of the counted requests whose spans were seen. It is below 1 behind a sampler.
     pub(crate) seen_share: f64,
 }
 
 /// The requests of one period, by their labels without those of the outcome.
 type Table = BTreeMap<Labels, Requests>;
 
+/// The requests with one label set in one period.
 #[derive(Default)]
 struct Requests {
-    all: f64,
+    total: f64,
     /// The sum of the requests' durations. It is read only for changes of latency.
     sum_ms: f64,
-    /// The failed or the slow ones, by the labels of their outcome.
+    /// The number of failed or slow requests, by the labels of their outcome.
     counted: BTreeMap<Labels, f64>,
 }
 
-/// The requests and the failures of a period.
+/// Reads the numbers of requests and failures in a period, for each label set.
 async fn count_failures(
     reader: &Reader<'_>,
     scope: &Scope,
@@ -118,7 +122,7 @@ async fn count_failures(
         if counts[0] > 0.0 {
             let (own, outcome) = split(&labels, naming);
             let requests = table.entry(own).or_default();
-            requests.all += counts[0];
+            requests.total += counts[0];
             if labels.get(&naming.status) == Some(FAILED) {
                 *requests.counted.entry(outcome).or_default() += counts[0];
             }
@@ -127,17 +131,17 @@ async fn count_failures(
     Ok(table)
 }
 
-/// The requests of some series with one step, and those above a duration.
-fn count_slow(reader: &Reader<'_>, all: &[HistogramSeries], bound_ms: f64) -> Table {
+/// Counts the requests of series that have a single step, and those slower than `bound_ms`.
+fn count_slow(reader: &Reader<'_>, all_series: &[HistogramSeries], bound_ms: f64) -> Table {
     let mut table = Table::new();
-    for series in all.iter().filter(|series| series.calls[0] > 0.0) {
+    for series in all_series.iter().filter(|series| series.calls[0] > 0.0) {
         let calls = series.calls[0];
         // A period that is shorter than a rollup has only a share of its histogram.
         let slower = series.map_total(|histogram| {
             reader.slower(histogram, (bound_ms * 1e6).round() as u64) * (calls / histogram.calls())
         });
         let requests = table.entry(split(&series.labels, reader.naming).0).or_default();
-        requests.all += calls;
+        requests.total += calls;
         requests.sum_ms += series.sums[0] * reader.unit_ms();
         *requests.counted.entry(Labels::default()).or_default() += slower.round();
     }
@@ -146,15 +150,17 @@ fn count_slow(reader: &Reader<'_>, all: &[HistogramSeries], bound_ms: f64) -> Ta
 
 /// The round duration that best separates the present requests from the earlier ones.
 fn separating_bound_ms(reader: &Reader<'_>, periods: [&[HistogramSeries]; 2]) -> f64 {
-    let sums = periods.map(|all| {
+    let sums = periods.map(|period_series| {
         let mut sum = HistogramSum::default();
-        all.iter().for_each(|series| sum.add(series));
+        for series in period_series {
+            sum.add(series);
+        }
         sum
     });
     let score = |bound_ms: f64| {
         let [now, earlier] = sums.each_ref().map(|sum| Share {
             count: reader.slower(sum.histogram(), (bound_ms * 1e6).round() as u64),
-            of: sum.histogram().calls(),
+            total: sum.histogram().calls(),
         });
         now.exceeds(earlier, 1.0)
     };
@@ -204,16 +210,18 @@ impl Question {
     ) -> Result<Option<Cause>, SourceError> {
         let scope =
             |family| Scope::requests(family).with(&reader.naming.service, service).within(slice);
-        let of_spans = self.ask(reader, &scope(Family::Spans)).await?;
+        let span_cause = self.ask(reader, &scope(Family::Spans)).await?;
         if self.kind == ChangeKind::Traffic {
-            return Ok(of_spans);
+            return Ok(span_cause);
         }
         let affected = |cause: &Cause| cause.count / cause.requests;
         let is_clearer = |cause: &Cause| {
             !cause.labels.is_empty()
-                && of_spans.as_ref().is_none_or(|other| affected(cause) > CLEARER * affected(other))
+                && span_cause
+                    .as_ref()
+                    .is_none_or(|other| affected(cause) > CLEARER * affected(other))
         };
-        Ok(self.ask(reader, &scope(Family::Instances)).await?.filter(is_clearer).or(of_spans))
+        Ok(self.ask(reader, &scope(Family::Instances)).await?.filter(is_clearer).or(span_cause))
     }
 
     pub(crate) async fn ask(
@@ -234,7 +242,7 @@ impl Question {
         let (now, earlier) = try_join(read(self.now), read(self.earlier)).await?;
         Ok(off_runtime(|| {
             let bound_ms = separating_bound_ms(reader, [&now, &earlier]);
-            let tables = [now, earlier].map(|all| count_slow(reader, &all, bound_ms));
+            let tables = [now, earlier].map(|series| count_slow(reader, &series, bound_ms));
             self.answer(tables.each_ref(), Some(bound_ms), reader.naming)
         }))
     }
@@ -248,12 +256,12 @@ impl Question {
         let is_traffic = self.kind == ChangeKind::Traffic;
         let outcomes = if is_traffic { vec![Labels::default()] } else { frequent_outcomes(now) };
         let share = |requests: Option<&Requests>, outcome: &Labels| {
-            let Some(Requests { all, counted, .. }) = requests else { return Share::default() };
+            let Some(Requests { total, counted, .. }) = requests else { return Share::default() };
             let belongs = |(own, _): &(&Labels, _)| {
                 *own == outcome || (outcome.is_empty() && !outcomes.contains(own))
             };
             let count = counted.iter().filter(belongs).fold(0.0, |sum, (_, count)| sum + count);
-            Share { count: if is_traffic { *all } else { count }, of: *all }
+            Share { count: if is_traffic { *total } else { count }, total: *total }
         };
         let mut rows = Vec::new();
         for labels in now.keys().chain(earlier.keys().filter(|labels| !now.contains_key(labels))) {
@@ -262,15 +270,14 @@ impl Question {
                 rows.push(Row { labels, outcome, now, earlier, expected: 0.0 });
             }
         }
-        let seen = |Share { count, of }| Share {
+        let seen = |Share { count, total }| Share {
             count: count * self.seen_share,
-            of: of * self.seen_share,
+            total: total * self.seen_share,
         };
-        let mut seen = Vec::from_iter(rows.iter().map(|row| Row {
-            now: seen(row.now),
-            earlier: seen(row.earlier),
-            ..*row
-        }));
+        let mut seen: Vec<_> = rows
+            .iter()
+            .map(|row| Row { now: seen(row.now), earlier: seen(row.earlier), ..*row })
+            .collect();
         let found = if is_traffic {
             let has_dropped =
                 rows.iter().map(|row| row.now.count - row.earlier.count).sum::<f64>() < 0.0;
@@ -315,13 +322,13 @@ impl Question {
             earlier.count += row.earlier.count;
             // The rows of all outcomes follow each other, and have the same requests.
             if previous.replace(row.labels) != Some(row.labels) {
-                now.of += row.now.of;
-                earlier.of += row.earlier.of;
+                now.total += row.now.total;
+                earlier.total += row.earlier.total;
             }
         }
-        let part = |labels: &[Label<'_>], of_outcome| {
+        let part = |labels: &[Label<'_>], wants_outcome| {
             Labels::from_pairs(
-                labels.iter().copied().filter(|(name, _)| is_outcome(name) == of_outcome),
+                labels.iter().copied().filter(|(name, _)| is_outcome(name) == wants_outcome),
             )
         };
         Cause {
@@ -336,9 +343,9 @@ impl Question {
             outcome: part(&[labels, implied].concat(), true),
             share,
             count: now.count,
-            requests: now.of,
+            requests: now.total,
             earlier_count: earlier.count,
-            earlier_requests: earlier.of,
+            earlier_requests: earlier.total,
             only_operation: None,
             new_version: None,
             mean_ms: None,
@@ -350,21 +357,23 @@ impl Question {
     }
 }
 
-/// The scan does not name a version that has taken over all requests, since it selects no part.
+/// Returns the version that has nearly all failed or slow requests now, and had few requests
+/// earlier. The scan does not name a version that has taken over all requests, since it selects no
+/// part of them.
 fn new_version(now: &Table, earlier: &Table) -> Option<String> {
     let mut counted = BTreeMap::<Option<&str>, f64>::new();
     for (labels, requests) in now {
         *counted.entry(labels.get(VERSION)).or_default() += requests.counted.values().sum::<f64>();
     }
-    let all: f64 = counted.values().sum();
-    let (version, _) = counted.into_iter().find(|(_, count)| *count > NEARLY_ALL * all)?;
+    let total: f64 = counted.values().sum();
+    let (version, _) = counted.into_iter().find(|(_, count)| *count > NEARLY_ALL * total)?;
     let others = earlier.iter().filter(|(labels, _)| labels.get(VERSION) != version);
-    let of_others: f64 = others.map(|(_, requests)| requests.all).sum();
-    let before: f64 = earlier.values().map(|requests| requests.all).sum();
-    version.filter(|_| of_others > NEARLY_ALL * before).map(Into::into)
+    let with_other_versions: f64 = others.map(|(_, requests)| requests.total).sum();
+    let before: f64 = earlier.values().map(|requests| requests.total).sum();
+    if with_other_versions > NEARLY_ALL * before { version.map(Into::into) } else { None }
 }
 
-/// The requests of a cause, as in `` `Charge` with version="2" ``.
+/// Describes the requests of a cause for an incident's text, as in `` `Charge` with version="2" ``.
 fn selection(cause: &Cause, naming: &Naming) -> String {
     let mut labels = Labels::from_pairs(cause.labels.iter().chain(cause.implied.iter()));
     labels.retain(|name| ![&*naming.kind, PEER_KIND].contains(&name));
@@ -375,14 +384,17 @@ fn selection(cause: &Cause, naming: &Naming) -> String {
     }
 }
 
-/// The mean duration of the requests with some labels.
+/// The mean duration of the requests that have all of `labels`. `None` if there are none.
 fn mean_ms(table: &Table, labels: &Labels) -> Option<f64> {
-    let selected = table
-        .iter()
-        .filter(|(own, _)| labels.iter().all(|(name, value)| own.get(name) == Some(value)));
-    let (sum_ms, all) =
-        selected.fold((0.0, 0.0), |sum, (_, own)| (sum.0 + own.sum_ms, sum.1 + own.all));
-    (all > 0.0).then(|| sum_ms / all)
+    let mut sum_ms = 0.0;
+    let mut total = 0.0;
+    for (own, requests) in table {
+        if labels.iter().all(|(name, value)| own.get(name) == Some(value)) {
+            sum_ms += requests.sum_ms;
+            total += requests.total;
+        }
+    }
+    (total > 0.0).then(|| sum_ms / total)
 }
 
 fn frequent_outcomes(table: &Table) -> Vec<Labels> {
@@ -390,10 +402,10 @@ fn frequent_outcomes(table: &Table) -> Vec<Labels> {
     for (outcome, count) in table.values().flat_map(|requests| &requests.counted) {
         *counts.entry(outcome).or_default() += count;
     }
-    let mut counts = Vec::from_iter(counts);
+    let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by(|(_, a), (_, b)| b.total_cmp(a));
-    let mut outcomes =
-        Vec::from_iter(counts.iter().take(MAX_OUTCOMES).map(|(outcome, _)| (*outcome).clone()));
+    let mut outcomes: Vec<_> =
+        counts.iter().take(MAX_OUTCOMES).map(|(outcome, _)| (*outcome).clone()).collect();
     if counts.len() > MAX_OUTCOMES && !outcomes.contains(&Labels::default()) {
         outcomes.push(Labels::default());
     }

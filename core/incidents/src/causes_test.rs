@@ -6,7 +6,7 @@ fn table(version: &str, counts: impl Fn(&str, &str) -> (u32, u32)) -> Table {
     for (operation, region) in
         ["Charge", "Refund", "List"].into_iter().flat_map(|name| [(name, "eu"), (name, "us")])
     {
-        let (all, failures) = counts(operation, region);
+        let (total, failures) = counts(operation, region);
         let version = if region == "eu" { version } else { "1" };
         let labels = Labels::from_pairs([
             ("span_name", operation),
@@ -15,7 +15,7 @@ fn table(version: &str, counts: impl Fn(&str, &str) -> (u32, u32)) -> Table {
         ]);
         let outcome = |code| Labels::from_pairs([("http_status_code", code)]);
         let counted = [(outcome("500"), 3.0), (outcome("503"), failures.into())].into();
-        table.insert(labels, Requests { all: all.into(), sum_ms: 0.0, counted });
+        table.insert(labels, Requests { total: total.into(), sum_ms: 0.0, counted });
     }
     table
 }
@@ -30,19 +30,19 @@ fn answer(kind: ChangeKind, now: &Table) -> Option<String> {
 
 #[test]
 fn failures_are_named_by_the_labels_that_hold_them() {
-    let of = |now| answer(ChangeKind::Failures, &now);
+    let cause_text = |now| answer(ChangeKind::Failures, &now);
     let injected = |operation: &str, region: &str| {
         (3120, if (operation, region) == ("Charge", "eu") { 412 } else { 7 })
     };
     assert_eq!(
-        of(table("2", injected)).unwrap(),
+        cause_text(table("2", injected)).unwrap(),
         r#"99 % of the additional failures: region="eu", span_name="Charge", version="2", http_status_code="503": 412 of 3,120 requests, compared with 6 of 3,000"#
     );
     assert_eq!(
-        of(table("1", |_, _| (3000, 200))).unwrap(),
+        cause_text(table("1", |_, _| (3000, 200))).unwrap(),
         r#"No label explains the additional failures, which have http_status_code="503": 1,200 of 18,000 requests, compared with 36 of 18,000"#
     );
-    assert_eq!(of(table("2", |_, _| (9000, 22))), None);
+    assert_eq!(cause_text(table("2", |_, _| (9000, 22))), None);
 }
 
 #[test]
@@ -62,13 +62,13 @@ fn a_small_part_that_has_always_failed_is_no_cause() {
 
 #[test]
 fn a_version_that_has_replaced_another_is_new() {
-    let of_version = |version| {
+    let with_version = |version| {
         let counted = [(Labels::default(), 10.0)].into();
-        let requests = Requests { all: 100.0, sum_ms: 0.0, counted };
+        let requests = Requests { total: 100.0, sum_ms: 0.0, counted };
         Table::from([(Labels::from_pairs([(VERSION, version)]), requests)])
     };
-    assert_eq!(new_version(&of_version("2"), &of_version("1")), Some("2".into()));
-    assert_eq!(new_version(&of_version("2"), &of_version("2")), None);
+    assert_eq!(new_version(&with_version("2"), &with_version("1")), Some("2".into()));
+    assert_eq!(new_version(&with_version("2"), &with_version("2")), None);
 }
 
 #[test]
@@ -89,13 +89,13 @@ fn a_version_that_began_at_the_end_of_the_earlier_period_is_a_cause() {
 
 #[test]
 fn a_new_version_does_not_explain_traffic_but_a_region_does() {
-    let of = |now| answer(ChangeKind::Traffic, &now).unwrap();
+    let cause_text = |now| answer(ChangeKind::Traffic, &now).unwrap();
     assert_eq!(
-        of(table("2", |_, _| (9000, 0))),
+        cause_text(table("2", |_, _| (9000, 0))),
         "No label explains the additional requests: 54,000 requests, compared with 18,000"
     );
     assert_eq!(
-        of(table("2", |_, region| (if region == "us" { 10 } else { 3000 }, 0))),
+        cause_text(table("2", |_, region| (if region == "us" { 10 } else { 3000 }, 0))),
         r#"100 % of the missing requests: region="us", version="1": 30 requests, compared with 9,000"#
     );
 }

@@ -8,41 +8,50 @@ use ts_rs::TS;
 use crate::text;
 use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, Totals};
 
-/// The resolution of all starts and ends.
+/// The length of a detection step, and so the resolution of all starts and ends of changes.
 pub const STEP_MS: i64 = 30_000;
-/// A change has ended after at least this time without it, and after at most that time.
+/// The time without a change after which it has ended, if there is enough evidence for that.
 const MIN_CALM_MS: f64 = 90_000.0;
+/// The time without a change after which it has ended, even with little evidence.
 const MAX_CALM_MS: f64 = 30.0 * 60_000.0;
-/// In between, it has ended once so many failures or slow requests did not come.
+/// The number of expected failures or slow requests that have to stay away, so that a change ends
+/// after `MIN_CALM_MS` and not only after `MAX_CALM_MS`.
 const MISSED_EVENTS: f64 = 10.0;
 /// The log-likelihood ratio from which on fewer failures than before are still too many.
 const STILL_FAILING_SCORE: f64 = 4.0;
-/// A change that raises the geometric mean by less than this factor is one of the tail.
+/// A latency change that raises the geometric mean by less than this factor affects only the tail.
 const CLEAR_SHIFT: f64 = 1.2;
 
-/// Failures are worth an incident once they are this many, and as many as all requests of so many
-/// seconds.
+/// The lowest number of added failures that is worth an incident.
 const LEAST_FAILURES: f64 = 10.0;
+/// To be worth an incident, the added failures have to be as many as all requests of this many
+/// seconds.
 const OUTAGE_SECONDS: f64 = 10.0;
-/// A small share of failures wanders a lot, so it has to rise by this much or by this factor.
+/// The absolute rise of the error rate that is worth an incident. A small error rate varies a lot,
+/// so it has to rise by this much or by `FAR_MORE_FAILURES`.
 const LEAST_ADDED_FAILED_SHARE: f64 = 0.02;
+/// The factor by which a small error rate has to rise to be worth an incident.
 const FAR_MORE_FAILURES: f64 = 10.0;
-/// Latency is worth one once it has lasted for so many seconds. It takes less if it has added as
-/// much time as all requests of these seconds usually take.
+/// The seconds for which higher latency has to last to be worth an incident. Less time suffices if
+/// it has added as much time as all requests of these seconds usually take.
 const SLOW_SECONDS: f64 = 300.0;
-/// It also has to be large or steady, which the cold starts of a deployment are not. A large change
-/// adds this much time, and a second in each minute. It has this many requests, of which one that
-/// takes 100 times as long counts twice, or it adds a huge time.
+/// The least time that a large latency change adds over all its requests. To be worth an incident,
+/// a change has to be large or steady, which the cold starts of a deployment are not.
 const LARGE_ADDED_MS: f64 = 5_000.0;
+/// The least time that a large latency change adds, relative to its duration: a second per minute.
 const LARGE_ADDED_SHARE: f64 = 1.0 / 60.0;
+/// The least number of requests in a large latency change. A request that takes 100 times as long
+/// as usual counts twice.
 const LARGE_REQUESTS: f64 = 20.0;
+/// The added time from which on a latency change is large even with few requests.
 const HUGE_ADDED_MS: f64 = 60_000.0;
-/// Less traffic is worth one once so many requests are missing, and so many in each second. Rarer
-/// requests also end when their few users go home.
+/// The number of missing requests from which on less traffic is worth an incident.
 const LEAST_MISSING: f64 = 50.0;
+/// The missing requests per second from which on less traffic is worth an incident. Rarer requests
+/// also end when their few users go home.
 const LEAST_MISSING_PER_SECOND: f64 = 0.2;
 
-/// A failed request has the same impact as so many added seconds.
+/// The added seconds of latency that have the same impact as one failed request.
 const SECONDS_PER_FAILURE: f64 = 5.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
@@ -59,7 +68,7 @@ pub enum ChangeKind {
 pub(crate) enum Phase {
     Open,
     Ended,
-    /// It has lasted for so long that it counts as normal.
+    /// The change has lasted for so long that it counts as normal.
     Accepted,
 }
 
@@ -70,9 +79,9 @@ pub(crate) struct Change {
     /// The end of the latest step that had the change.
     pub(crate) last_ms: i64,
     pub(crate) phase: Phase,
-    /// What is usual was fixed when the change was found.
+    /// The totals since the start of the change, and the usual ones as they were when it was found.
     pub(crate) totals: Compared,
-    /// The steps after `last_ms`.
+    /// The totals of the steps after `last_ms`, which did not show the change.
     calm: Totals,
 }
 
@@ -151,12 +160,13 @@ impl Change {
             }
             ChangeKind::Slow => {
                 // An outlier raises the mean of its step, but hardly the geometric mean.
-                let factor =
-                    |of: Totals| of.geometric_mean_ms() / self.totals.usual.geometric_mean_ms();
-                let of_change = factor(self.totals.now);
+                let factor = |period: Totals| {
+                    period.geometric_mean_ms() / self.totals.usual.geometric_mean_ms()
+                };
+                let change_factor = factor(self.totals.now);
                 now > halfway.min((LEAST_FACTOR * usual).max(usual + LEAST_ADDED_MS))
-                    && (of_change < CLEAR_SHIFT
-                        || factor(totals) >= of_change.min(LEAST_FACTOR).sqrt())
+                    && (change_factor < CLEAR_SHIFT
+                        || factor(totals) >= change_factor.min(LEAST_FACTOR).sqrt())
             }
             // The usual traffic may be much lower by the time that the change ends.
             ChangeKind::Traffic | ChangeKind::Stopped => {
@@ -167,17 +177,18 @@ impl Change {
 
     fn has_been_calm_enough(&self) -> bool {
         let now = self.totals.now;
-        let of_change = self.calm.duration_ms / now.duration_ms;
+        let time_ratio = self.calm.duration_ms / now.duration_ms;
         let evidence = match self.kind {
             ChangeKind::Failures => {
                 // A time with fewer requests shows less. One without any ends the failures.
-                let of_requests = self.calm.requests / now.requests;
-                let share = if of_requests > 0.0 { of_requests.min(of_change) } else { of_change };
+                let request_ratio = self.calm.requests / now.requests;
+                let share =
+                    if request_ratio > 0.0 { request_ratio.min(time_ratio) } else { time_ratio };
                 // The usual failures vary too, which makes the lack of added ones less certain.
                 let added = self.totals.added_failures();
                 share * added * (added / now.failures) * now.seen_share_of_failures()
             }
-            ChangeKind::Slow => of_change * now.seen,
+            ChangeKind::Slow => time_ratio * now.seen,
             ChangeKind::Traffic | ChangeKind::Stopped => self.calm.seen,
         };
         self.calm.duration_ms >= if evidence >= MISSED_EVENTS { MIN_CALM_MS } else { MAX_CALM_MS }
@@ -238,7 +249,7 @@ impl Impact {
         SECONDS_PER_FAILURE * self.failed_requests + self.added_seconds + self.missing_requests
     }
 
-    /// Applies a function to each pair of figures.
+    /// Combines two impacts field by field with `function`.
     pub(crate) fn combine(self, other: Impact, function: impl Fn(f64, f64) -> f64) -> Impact {
         Impact {
             failed_requests: function(self.failed_requests, other.failed_requests),
@@ -252,7 +263,7 @@ impl Impact {
     }
 }
 
-/// A sentence with the figures that are not zero.
+/// Writes a sentence with the figures of the impact that are not zero.
 impl fmt::Display for Impact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let figures = [
@@ -262,6 +273,6 @@ impl fmt::Display for Impact {
         ];
         let figures = figures.into_iter().filter(|(figure, _)| *figure > 0.0);
         let figures = figures.map(|(figure, noun)| format!("{} {noun}", text::count(figure)));
-        write!(f, "Impact: {}.", Vec::from_iter(figures).join(", "))
+        write!(f, "Impact: {}.", figures.collect::<Vec<_>>().join(", "))
     }
 }

@@ -32,9 +32,10 @@ pub struct Explanation {
     pub causes: Vec<Cause>,
 }
 
-/// Without a service, the explanation has the incidents of all, and no causes. Without an offset,
-/// each recorded change is compared with the time just before it. With one, the whole period is
-/// compared with the earlier one. The id of an incident stands for its service and its period.
+/// Explains the changes of a service in a period. Without a service, the explanation has the
+/// incidents of all services, and no causes. Without an offset, each recorded change is compared
+/// with the time just before it. With one, the whole period is compared with the earlier one.
+/// `service` may also be the id of an incident, which stands for its service and its period.
 pub fn explain<'a>(
     reader: &'a Reader<'a>,
     service: Option<&'a str>,
@@ -50,24 +51,24 @@ pub fn explain<'a>(
     });
     Box::pin(async move {
         let timeline = Timeline::covering(period, reader.complete_to_ms);
-        let services = Vec::from_iter(service);
+        let services: Vec<_> = service.into_iter().collect();
         let (series, offset_ms) = try_join(
             Box::pin(read_requests(reader, service, timeline)),
             Box::pin(choose_offset(reader, timeline, given_offset_ms, &services)),
         )
         .await?;
         let steps = sum_by_step(reader, &series, timeline.steps());
-        let all: Totals = steps.iter().copied().sum();
+        let total: Totals = steps.iter().copied().sum();
         let mut records = selected(records, reader, service, period);
         let mut causes = Vec::<Cause>::new();
         if let Some(service) = service {
-            let questions = match offset_ms.filter(|_| given_offset_ms.is_some()) {
-                Some(offset_ms) => {
+            let questions = match (offset_ms, given_offset_ms) {
+                (Some(offset_ms), Some(_)) => {
                     questions_about_offset(reader, service, period, offset_ms).await?
                 }
-                None => {
+                _ => {
                     let mut questions =
-                        questions_about_changes(reader, service, &records, period, all);
+                        questions_about_changes(reader, service, &records, period, total);
                     questions.extend(questions_about_hidden_failures(timeline, &steps, offset_ms));
                     questions
                 }
@@ -80,23 +81,27 @@ pub fn explain<'a>(
                 }
             }
         }
-        let mut incidents = Vec::from_iter(records.iter().map(|record| record.incident.clone()));
-        if let Some(service) = service.filter(|_| named.is_none()) {
-            let order = |of: &&Record| (!of.is_ongoing(), Reverse(of.weight_in(service) as u64));
-            records.sort_by_key(order);
+        let mut incidents: Vec<_> = records.iter().map(|record| record.incident.clone()).collect();
+        if let Some(service) = service
+            && named.is_none()
+        {
+            records.sort_by_key(|record| {
+                (!record.is_ongoing(), Reverse(record.weight_in(service) as u64))
+            });
             incidents = records.iter().map(|record| record.for_service(service)).collect();
         }
-        Ok(Explanation { offset: offset_ms, requests: all.requests, incidents, causes })
+        Ok(Explanation { offset: offset_ms, requests: total.requests, incidents, causes })
     })
 }
 
-/// A question for each recorded change of a service's requests. `all` are those of the period.
+/// Makes a question for each recorded change of a service's requests. `total` has all requests of
+/// the period.
 fn questions_about_changes(
     reader: &Reader<'_>,
     service: &str,
     records: &[&Record],
     period: Period,
-    all: Totals,
+    total: Totals,
 ) -> Vec<Question> {
     let own = changes(records, reader, period).remove(&(service.into(), None));
     let questions = own.into_iter().flatten().map(|change| {
@@ -105,24 +110,25 @@ fn questions_about_changes(
             end_ms = end_ms.min(reader.complete_to_ms);
         }
         let now = Period { start_ms: change.since, end_ms };
-        Question::for_change(change.kind, now, Compared { now: all, usual: all })
+        Question::for_change(change.kind, now, Compared { now: total, usual: total })
     });
     questions.collect()
 }
 
-/// The failures of a small part may not stand out among those of the whole service. Then it is
-/// unknown when they began.
+/// Makes questions about failures that are not recorded as a change. The failures of a small part
+/// may not stand out among those of the whole service, and then it is unknown when they began.
 fn questions_about_hidden_failures(
     timeline: Timeline,
     steps: &[Totals],
     offset_ms: Option<i64>,
 ) -> Vec<Question> {
-    let all: Totals = steps.iter().copied().sum();
-    let has_requests = |step: &Totals| step.requests > 0.0;
-    let first = steps.iter().position(has_requests).filter(|_| all.failures > 0.0);
-    let Some((first, last)) = first.zip(steps.iter().rposition(has_requests)) else {
+    let total: Totals = steps.iter().copied().sum();
+    if total.failures <= 0.0 {
         return Vec::new();
-    };
+    }
+    let has_requests = |step: &Totals| step.requests > 0.0;
+    let Some(first) = steps.iter().position(has_requests) else { return Vec::new() };
+    let Some(last) = steps.iter().rposition(has_requests) else { return Vec::new() };
     let end = last + 1;
     let longest = if offset_ms.is_some() { steps.len() } else { (end - first) / 2 };
     let question = |length: usize| {
@@ -134,7 +140,7 @@ fn questions_about_hidden_failures(
             kind: ChangeKind::Failures,
             now,
             earlier,
-            seen_share: all.seen_share_of_failures(),
+            seen_share: total.seen_share_of_failures(),
         }
     };
     [(end - first) / 3, longest].map(question).into()
@@ -169,11 +175,13 @@ async fn questions_about_offset(
     Ok(kinds.map(question).collect())
 }
 
-fn sum_by_step(reader: &Reader<'_>, all: &[HistogramSeries], steps: usize) -> Vec<Totals> {
+fn sum_by_step(reader: &Reader<'_>, all_series: &[HistogramSeries], steps: usize) -> Vec<Totals> {
     let mut sums = vec![Totals::default(); steps];
     let mut totals = TotalsReader::default();
-    for series in all {
-        totals.steps(reader, series).iter().for_each(|(step, totals)| sums[*step] += *totals);
+    for series in all_series {
+        for (step, step_totals) in totals.steps(reader, series) {
+            sums[*step] += *step_totals;
+        }
     }
     sums
 }

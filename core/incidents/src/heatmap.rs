@@ -20,8 +20,8 @@ pub struct Heatmap {
     pub counts: Vec<Vec<f64>>,
 }
 
-/// The period is a whole number of steps. Requests beyond the ends of the grid count in its first
-/// and its last bucket.
+/// Reads the latency heatmap of the spans that `reader` selects. The period is a whole number of
+/// steps. Requests beyond the ends of the grid count in its first and its last bucket.
 pub fn heatmap<'a>(
     reader: &'a Reader<'a>,
     period: Period,
@@ -29,7 +29,7 @@ pub fn heatmap<'a>(
 ) -> BoxFuture<'a, Result<Heatmap, SourceError>> {
     Box::pin(async move {
         let Some(series) =
-            reader.latencies(&Scope::of(Family::Spans), by(&[]), period, step_ms).await?.pop()
+            reader.latencies(&Scope::new(Family::Spans), by(&[]), period, step_ms).await?.pop()
         else {
             return Ok(Heatmap::default());
         };
@@ -42,13 +42,13 @@ pub fn heatmap<'a>(
             slower(histogram, row) - slower(histogram, row + 1)
         };
         let filled = series.map_total(|total| {
-            Vec::from_iter((0..GRID_NS.len() - 1).filter(|at| row(total, *at) > 0.0))
+            (0..GRID_NS.len() - 1).filter(|at| row(total, *at) > 0.0).collect::<Vec<_>>()
         });
         let (Some(&first), Some(&last)) = (filled.first(), filled.last()) else {
             return Ok(Heatmap::default());
         };
         let steps = series
-            .map_steps(|histogram| Vec::from_iter((first..=last).map(|at| row(histogram, at))));
+            .map_steps(|histogram| (first..=last).map(|at| row(histogram, at)).collect::<Vec<_>>());
         Ok(Heatmap {
             bounds_ms: GRID_NS[first..=last + 1].iter().map(|ns| *ns as f64 / 1e6).collect(),
             counts: (0..=last - first)

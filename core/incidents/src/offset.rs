@@ -14,9 +14,9 @@ const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
 /// Returns the first offset at which the tenant has requests in more than half as many steps as
 /// now. A given offset is ignored only if there are none at all.
 ///
-/// The requests of `services` mostly suffice to decide: they are those of a page. If they had a
-/// long gap then, the offset is rejected although other services had requests. An offset without
-/// any data costs nothing to reject.
+/// The requests of `services`, which are those that the web UI shows, mostly suffice to decide. If
+/// they had a long gap then, the offset is rejected although other services had requests. An offset
+/// without any data costs nothing to reject.
 pub(crate) async fn choose_offset(
     reader: &Reader<'_>,
     timeline: Timeline,
@@ -27,12 +27,12 @@ pub(crate) async fn choose_offset(
         .into_iter()
         .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
     let candidates = given_ms.map_or(usual.collect(), |given_ms| vec![given_ms]);
-    let mut all = Scope::requests(Family::Spans);
-    let of_services = || all.with_any(&reader.naming.service, MatchOp::Regex, services);
-    let mut own = (!services.is_empty()).then(of_services);
+    let mut tenant_scope = Scope::requests(Family::Spans);
+    let mut own = (!services.is_empty())
+        .then(|| tenant_scope.with_any(&reader.naming.service, MatchOp::Regex, services));
     // A filter by operation or version would read the label sets of all services.
     if let Some(own) = own.take_if(|_| needs_label_sets(reader)) {
-        all = own;
+        tenant_scope = own;
     }
     let mut steps_now = given_ms.map(|_| 0);
     for offset_ms in candidates {
@@ -48,9 +48,9 @@ pub(crate) async fn choose_offset(
                 continue;
             }
         }
-        let steps = steps_with_requests(reader, &all, timeline, offset_ms).await?;
+        let steps = steps_with_requests(reader, &tenant_scope, timeline, offset_ms).await?;
         if steps_now.is_none() && steps > 0 && 2 * steps <= timeline.steps() {
-            steps_now = Some(steps_with_requests(reader, &all, timeline, 0).await?);
+            steps_now = Some(steps_with_requests(reader, &tenant_scope, timeline, 0).await?);
         }
         if 2 * steps > steps_now.unwrap_or(timeline.steps()) {
             return Ok(Some(offset_ms));

@@ -22,9 +22,10 @@ pub struct OverviewRequest<'a> {
     pub period: Period,
     /// With a service, the overview has only it, its incidents, and the calls from and to it.
     pub service: Option<&'a str>,
-    /// The calls take much longer to read than the services.
+    /// Whether to include the calls between services, which take much longer to read than the
+    /// services.
     pub has_calls: bool,
-    /// All of the tenant's.
+    /// All incident records of the tenant.
     pub records: &'a [Record],
 }
 
@@ -82,13 +83,13 @@ pub struct CallSummary {
     pub changes: Vec<ChangeSummary>,
 }
 
-/// A number of requests. A whole one is written without a fraction, which is shorter and takes less
-/// time at both ends.
+/// A number of requests. A whole number is serialized without a fraction, which is shorter, and
+/// faster to write and to parse.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Count(pub f64);
 
-/// The changes in a range by their service and their callee. Of those that differ only in their
-/// region, it has the largest.
+/// The changes in a range, by their service and their callee. Among changes that differ only in
+/// their region, only the largest is kept.
 type Changes = BTreeMap<(String, Option<String>), Vec<ChangeSummary>>;
 
 pub fn overview<'a>(
@@ -109,8 +110,8 @@ pub fn overview<'a>(
             try_join(Box::pin(read_requests(reader, service, timeline)), Box::pin(calls)).await?;
         let by_service = grouped(&requests, |series| reader.service_of(&series.labels));
         // Records know no other labels, so those select the incidents of their services.
-        let is_of_slice = |label: &str| label == REGION || ENVIRONMENTS.contains(&label);
-        let has_all_services = reader.matchers.iter().all(|matcher| is_of_slice(matcher.name()));
+        let is_slice_label = |label: &str| label == REGION || ENVIRONMENTS.contains(&label);
+        let has_all_services = reader.matchers.iter().all(|matcher| is_slice_label(matcher.name()));
         let mut records = selected(records, reader, service, period);
         let mut stopped = BTreeSet::new();
         if !has_all_services {
@@ -120,8 +121,10 @@ pub fn overview<'a>(
         }
         let mut changes = changes(&records, reader, period);
         let mut services = off_runtime(|| {
-            let row = |(name, all): (&String, &Vec<_>)| Service::new(reader, name, all, timeline);
-            Vec::from_iter(by_service.iter().map(row))
+            by_service
+                .iter()
+                .map(|(name, series)| Service::new(reader, name, series, timeline))
+                .collect::<Vec<_>>()
         });
         let silent = changes.iter().filter(|((name, _), changes)| {
             (has_all_services || stopped.contains(name))
@@ -149,9 +152,10 @@ pub fn overview<'a>(
             by_ends.retain(|ends, _| {
                 service.is_none_or(|own| ends.iter().any(|node| node.name == own))
             });
-            let summary =
-                |(ends, all): (_, Vec<_>)| CallSummary::new(reader, ends, &all, &mut changes);
-            by_ends.into_iter().map(summary).collect()
+            by_ends
+                .into_iter()
+                .map(|(ends, series)| CallSummary::new(reader, ends, &series, &mut changes))
+                .collect()
         });
         Ok(Overview {
             start: timeline.period.start_ms,
@@ -165,14 +169,16 @@ pub fn overview<'a>(
     })
 }
 
-/// The selected services of the outages that began before a period. They may have no labels in it.
+/// Finds the services that the matchers select among the outages that began before a period. It
+/// reads the time before the outages, since a stopped service may have no series in the period.
 async fn services_before_outages(
     reader: &Reader<'_>,
     records: &[&Record],
     period: Period,
 ) -> Result<BTreeSet<String>, SourceError> {
     let incidents = records.iter().map(|record| &record.incident);
-    let outages = Vec::from_iter(incidents.filter(|of| of.kind == ChangeKind::Stopped));
+    let outages: Vec<_> =
+        incidents.filter(|incident| incident.kind == ChangeKind::Stopped).collect();
     let start_ms = outages.iter().map(|outage| outage.since - HOUR_MS).min();
     let Some(start_ms) = start_ms.filter(|start_ms| *start_ms < period.start_ms) else {
         return Ok(BTreeSet::new());
@@ -185,28 +191,31 @@ async fn services_before_outages(
     Ok(counts.iter().map(|(labels, _)| reader.service_of(labels)).collect())
 }
 
-/// The records that a page shows, in their order.
+/// The records that overlap a period and match the reader's matchers and `node`, in display order.
 pub(crate) fn selected<'a>(
     records: &'a [Record],
     reader: &Reader<'_>,
     node: Option<&str>,
     period: Period,
 ) -> Vec<&'a Record> {
-    let mut selected = Vec::from_iter(records.iter().filter(|record| {
-        !record.is_withdrawn()
-            && record.overlaps(period)
-            && node.is_none_or(|node| record.involves(node))
-            && record.is_selected(&reader.matchers)
-    }));
+    let mut selected: Vec<_> = records
+        .iter()
+        .filter(|record| {
+            !record.is_withdrawn()
+                && record.overlaps(period)
+                && node.is_none_or(|node| record.involves(node))
+                && record.is_selected(&reader.matchers)
+        })
+        .collect();
     selected.sort_by(|a, b| a.order(b));
     selected
 }
 
 pub(crate) fn changes(records: &[&Record], reader: &Reader<'_>, period: Period) -> Changes {
-    let mut all = Changes::new();
+    let mut by_ends = Changes::new();
     let changes = records.iter().flat_map(|record| record.changes(&reader.matchers));
     for change in changes.filter(|change| change.overlaps(period)) {
-        let own = all.entry((change.service.clone(), change.callee.clone())).or_default();
+        let own = by_ends.entry((change.service.clone(), change.callee.clone())).or_default();
         let is_alike = |other: &ChangeSummary| {
             other.kind == change.kind
                 && other.overlaps(Period {
@@ -218,22 +227,22 @@ pub(crate) fn changes(records: &[&Record], reader: &Reader<'_>, period: Period) 
             own.push(change);
         }
     }
-    all
+    by_ends
 }
 
-/// The requests by service and status. Their buckets are right only for all steps together.
+/// Reads the requests by service and status. Their buckets are right only for all steps together.
 pub(crate) async fn read_requests(
     reader: &Reader<'_>,
     service: Option<&str>,
     timeline: Timeline,
 ) -> Result<Vec<HistogramSeries>, SourceError> {
-    let all = Scope::requests(Family::Spans);
-    let scope = all.with_any(&reader.naming.service, MatchOp::Regex, service);
+    let all_requests = Scope::requests(Family::Spans);
+    let scope = all_requests.with_any(&reader.naming.service, MatchOp::Regex, service);
     let grouping = by(&[&reader.naming.service, &reader.naming.status]);
     reader.total_latencies(&scope, grouping, timeline.period, timeline.step_ms).await
 }
 
-/// All calls, or at least those from and to one node.
+/// Reads all calls, or with a `node` at least those from and to that node.
 async fn read_calls(
     reader: &Reader<'_>,
     node: Option<&str>,
@@ -244,15 +253,15 @@ async fn read_calls(
         let grouping = by(&[&naming.service, &naming.kind, &naming.status, PEER, PEER_KIND]);
         reader.total_latencies(&scope, grouping, period, period.length_ms()).await
     };
-    let all = Scope::of(Family::Dependencies);
-    let own = all.with_any(&naming.service, MatchOp::Regex, node);
+    let all_calls = Scope::new(Family::Dependencies);
+    let own = all_calls.with_any(&naming.service, MatchOp::Regex, node);
     let callees =
         Callees::read(reader.source, reader.tenant, naming, period.start_ms..period.end_ms);
     let (mut calls, callees) = try_join(read(own), callees).await?;
     reader.warn(callees.warnings.clone());
     if let Some(node) = node {
         let peers = callees.peer_pattern(&BTreeSet::from([node.to_owned()]));
-        let others = all.with_pattern(&naming.service, MatchOp::NotEqual, node.into());
+        let others = all_calls.with_pattern(&naming.service, MatchOp::NotEqual, node.into());
         calls.extend(read(others.with_pattern(PEER, MatchOp::Regex, peers)).await?);
     }
     Ok((calls, callees))
@@ -262,32 +271,34 @@ impl Service {
     fn new(
         reader: &Reader<'_>,
         service: &str,
-        all: &[&HistogramSeries],
+        all_series: &[&HistogramSeries],
         timeline: Timeline,
     ) -> Self {
-        let sums = |all: &[&HistogramSeries], column: fn(&HistogramSeries) -> &Vec<f64>| {
-            let sum = |step| all.iter().fold(0.0, |sum, series| sum + column(series)[step]);
-            Vec::from_iter((0..timeline.steps()).map(sum))
+        let sums = |all_series: &[&HistogramSeries], column: fn(&HistogramSeries) -> &Vec<f64>| {
+            let sum = |step| all_series.iter().fold(0.0, |sum, series| sum + column(series)[step]);
+            (0..timeline.steps()).map(sum).collect::<Vec<_>>()
         };
         let total = |counts: &[f64]| counts.iter().fold(0.0, |sum, count| sum + count);
-        let failed =
-            Vec::from_iter(all.iter().copied().filter(|series| has_failed(reader, series)));
-        let counts = sums(all, |series| &series.calls);
+        let failed: Vec<_> =
+            all_series.iter().copied().filter(|series| has_failed(reader, series)).collect();
+        let counts = sums(all_series, |series| &series.calls);
         let failure_counts = sums(&failed, |series| &series.calls);
         // The rounding keeps the response short.
         let mean_ms = |(sum, count): (f64, &f64)| {
             (*count > 0.0).then(|| (sum * reader.unit_ms() / count * 1e3).round() / 1e3)
         };
         let mut histogram = HistogramSum::default();
-        all.iter().for_each(|series| histogram.add(series));
+        for series in all_series {
+            histogram.add(series);
+        }
         Service {
             service: service.into(),
             requests: total(&counts),
-            seen_spans: total(&sums(all, |series| &series.seen)).round(),
+            seen_spans: total(&sums(all_series, |series| &series.seen)).round(),
             failures: total(&failure_counts),
-            p95_ms: (!all.is_empty())
+            p95_ms: (!all_series.is_empty())
                 .then(|| histogram.histogram().quantile(0.95) * reader.unit_ms()),
-            means_ms: sums(all, |series| &series.sums)
+            means_ms: sums(all_series, |series| &series.sums)
                 .into_iter()
                 .zip(&counts)
                 .map(mean_ms)
@@ -303,11 +314,11 @@ impl CallSummary {
     fn new(
         reader: &Reader<'_>,
         [caller, callee]: [Node; 2],
-        all: &[&HistogramSeries],
+        all_series: &[&HistogramSeries],
         changes: &mut Changes,
     ) -> Self {
-        let requests: f64 = all.iter().map(|series| series.calls[0]).sum();
-        let failed = all.iter().filter(|series| has_failed(reader, series));
+        let requests: f64 = all_series.iter().map(|series| series.calls[0]).sum();
+        let failed = all_series.iter().filter(|series| has_failed(reader, series));
         let peer =
             |series: &&HistogramSeries| series.labels.get(PEER).unwrap_or_default().to_owned();
         let key = (caller.name.clone(), Some(callee.name.clone()));
@@ -318,9 +329,9 @@ impl CallSummary {
             callee_kind: callee.kind,
             requests,
             failures: failed.fold(0.0, |sum, series| sum + series.calls[0]),
-            mean_ms: all.iter().map(|series| series.sums[0]).sum::<f64>() * reader.unit_ms()
+            mean_ms: all_series.iter().map(|series| series.sums[0]).sum::<f64>() * reader.unit_ms()
                 / requests,
-            peers: all.iter().map(peer).collect(),
+            peers: all_series.iter().map(peer).collect(),
             changes: changes.remove(&key).unwrap_or_default(),
         }
     }
@@ -341,13 +352,13 @@ fn has_failed(reader: &Reader<'_>, series: &HistogramSeries) -> bool {
     series.labels.get(&reader.naming.status) == Some(FAILED)
 }
 
-/// The series that have requests, by a function of them.
+/// Groups the series that have requests by the key that `key_of` returns.
 fn grouped<K: Ord>(
-    all: &[HistogramSeries],
+    all_series: &[HistogramSeries],
     key_of: impl Fn(&HistogramSeries) -> K,
 ) -> BTreeMap<K, Vec<&HistogramSeries>> {
     let mut groups = BTreeMap::<K, Vec<_>>::new();
-    for series in all.iter().filter(|series| series.calls.iter().any(|calls| *calls > 0.0)) {
+    for series in all_series.iter().filter(|series| series.calls.iter().any(|calls| *calls > 0.0)) {
         groups.entry(key_of(series)).or_default().push(series);
     }
     groups

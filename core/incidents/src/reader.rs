@@ -27,20 +27,20 @@ pub struct Reader<'a> {
     pub tenant: &'a Tenant,
     pub naming: &'a Naming,
     pub matchers: Vec<Matcher>,
-    /// Later counts are too low, because some edges have not sent them yet.
+    /// The completeness time. Later counts are too low, because some edges have not sent them yet.
     pub complete_to_ms: i64,
     /// Collects the warnings of all reads.
     pub warnings: Mutex<BTreeSet<String>>,
 }
 
-/// Some groups of one metric family.
+/// A selection of groups within one metric family.
 #[derive(Clone)]
 pub(crate) struct Scope {
     family: Family,
     matchers: Vec<Matcher>,
 }
 
-/// The number of spans in each step.
+/// Label sets, each with its number of spans in each step.
 pub(crate) type Counts = Vec<(Labels, Vec<f64>)>;
 
 impl Period {
@@ -48,7 +48,7 @@ impl Period {
         self.end_ms - self.start_ms
     }
 
-    /// The ends of its steps.
+    /// The evaluation times that divide the period into steps: the end of each step.
     fn steps(self, step_ms: i64) -> Steps {
         Steps { start: self.start_ms + step_ms, end: self.end_ms, step: step_ms }
     }
@@ -59,50 +59,54 @@ impl Period {
 }
 
 impl Scope {
-    pub(crate) fn of(family: Family) -> Self {
+    pub(crate) fn new(family: Family) -> Self {
         Scope { family, matchers: Vec::new() }
     }
 
     /// The spans of this family that are requests.
     pub(crate) fn requests(family: Family) -> Self {
-        Scope::of(family).with(NESTED, "")
+        Scope::new(family).with(NESTED, "")
     }
 
     pub(crate) fn with(&self, label: &str, value: &str) -> Self {
         self.and(Matcher::new(label, MatchOp::Equal, value).ok())
     }
 
-    /// `op` takes a pattern. If the values are too many for one, the scope stays as it is.
+    /// Narrows the scope to the series whose label has any of `values`, or with a negated `op` none
+    /// of them. `op` has to take a regular expression. If there are no values, or too many for one
+    /// expression, the scope stays as it is.
     pub(crate) fn with_any(
         &self,
         label: &str,
         op: MatchOp,
         values: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Self {
-        let values = Vec::from_iter(values);
+        let values: Vec<_> = values.into_iter().collect();
         match (&values[..], op) {
             ([], _) => self.clone(),
             ([value], MatchOp::Regex) => self.with(label, value.as_ref()),
             _ => {
-                let escaped =
-                    Vec::from_iter(values.iter().map(|value| regex::escape(value.as_ref())));
+                let escaped: Vec<_> =
+                    values.iter().map(|value| regex::escape(value.as_ref())).collect();
                 self.with_pattern(label, op, escaped.join("|"))
             }
         }
     }
 
-    /// If the pattern is too large for a matcher, the scope stays as it is.
+    /// Narrows the scope by a matcher with a pattern. If the pattern is too large for a matcher,
+    /// the scope stays as it is.
     pub(crate) fn with_pattern(&self, label: &str, op: MatchOp, pattern: String) -> Self {
         self.and(Matcher::new(label, op, pattern).ok())
     }
 
-    /// A span has at most one of the labels for an environment.
+    /// Narrows the scope to the environment and the region of a slice. A span has at most one of
+    /// the labels for an environment, so each of them may also be absent.
     pub(crate) fn within(&self, Slice { environment, region }: &Slice) -> Self {
         let mut scope = self.with_any(REGION, MatchOp::Regex, region);
-        for (label, name) in
-            ENVIRONMENTS.into_iter().flat_map(|label| Some(label).zip(environment.as_ref()))
-        {
-            scope = scope.with_any(label, MatchOp::Regex, [name, ""]);
+        if let Some(name) = environment {
+            for label in ENVIRONMENTS {
+                scope = scope.with_any(label, MatchOp::Regex, [name, ""]);
+            }
         }
         scope
     }
@@ -127,8 +131,7 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<Counts, SourceError> {
-        let request =
-            self.request((scope, Metric::Calls), grouping, (period.steps(step_ms), step_ms));
+        let request = self.request(scope, Metric::Calls, grouping, period.steps(step_ms), step_ms);
         let found = self.source.aggregate(&request).await?;
         self.warn(found.warnings);
         let rows =
@@ -144,7 +147,7 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        self.histograms(scope, grouping, (period.steps(step_ms), step_ms), true).await
+        self.histograms(scope, grouping, period.steps(step_ms), step_ms, true).await
     }
 
     /// The spans in each step, with the latencies of all steps together.
@@ -155,19 +158,20 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        self.histograms(scope, grouping, (period.steps(step_ms), step_ms), false).await
+        self.histograms(scope, grouping, period.steps(step_ms), step_ms, false).await
     }
 
-    /// The spans in a range of time before each step. Unless `by_step`, the buckets are right only
-    /// for all steps together.
+    /// Reads the histograms of the spans in the `range_ms` before each step. Unless `by_step` is
+    /// set, the buckets are right only for all steps together.
     pub(crate) async fn histograms(
         &self,
         scope: &Scope,
         grouping: Grouping,
-        ranges: (Steps, i64),
+        steps: Steps,
+        range_ms: i64,
         by_step: bool,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        let request = self.request((scope, Metric::Buckets), grouping, ranges);
+        let request = self.request(scope, Metric::Buckets, grouping, steps, range_ms);
         let found = self.source.fine_histograms(&request, by_step).await?;
         self.warn(found.warnings);
         Ok(found.series)
@@ -175,9 +179,11 @@ impl Reader<'_> {
 
     fn request(
         &self,
-        (scope, metric): (&Scope, Metric),
+        scope: &Scope,
+        metric: Metric,
         grouping: Grouping,
-        (steps, range_ms): (Steps, i64),
+        steps: Steps,
+        range_ms: i64,
     ) -> AggregateRequest {
         let Naming { service, span_name, kind, status, .. } = self.naming;
         // These labels select requests. In calls, they have other values.
@@ -223,5 +229,6 @@ impl Reader<'_> {
 }
 
 pub(crate) fn by(labels: &[&str]) -> Grouping {
-    Grouping::By(BTreeSet::from_iter(labels).into_iter().map(|name| (*name).into()).collect())
+    let names: BTreeSet<_> = labels.iter().collect();
+    Grouping::By(names.into_iter().map(|name| (*name).into()).collect())
 }

@@ -19,8 +19,9 @@ const PENALTY: f64 = 3.0;
 const BEAM: usize = 12;
 /// An increase by up to this factor is never reported.
 const DRIFT: f64 = 1.4;
-/// The lowest score that is reported, and what each label adds to it.
+/// The lowest score that is reported for a set without labels.
 const LEAST_SCORE: f64 = 4.0;
+/// The amount by which each label of a set raises the lowest score that is reported.
 const SCORE_PER_LABEL: f64 = 2.0;
 /// The number of requests with the usual share that are added to the earlier ones of a row.
 const PRIOR_REQUESTS: f64 = 2000.0;
@@ -72,57 +73,65 @@ pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<
     let best = search(rows, operation, |_, _| true);
     // The expected count comes from an earlier one, which varies by chance too, and more so if
     // there were fewer requests.
-    let [now, earlier] = [sum(rows, |row| row.now.of), sum(rows, |row| row.earlier.of)];
-    let of = (earlier / now).min(1.0);
+    let now = sum(rows, |row| row.now.total);
+    let earlier = sum(rows, |row| row.earlier.total);
+    let ratio = (earlier / now).min(1.0);
     let (count, expected) = totals(rows, &best.rows);
     // Smoothing expects too little of a small part that has always been bad.
     let members = || best.rows.iter().map(|index| &rows[*index as usize]);
     let own = Share {
         count: members().map(|row| row.earlier.count).sum(),
-        of: members().map(|row| row.earlier.of).sum(),
+        total: members().map(|row| row.earlier.total).sum(),
     };
-    let requests: f64 = members().map(|row| row.now.of).sum();
-    let is_established = own.of / earlier >= ESTABLISHED * requests / now;
+    let requests: f64 = members().map(|row| row.now.total).sum();
+    let is_established = own.total / earlier >= ESTABLISHED * requests / now;
     let expected = if is_established { expected.max(own.value() * requests) } else { expected };
-    let score = Share { count, of: 1.0 }.exceeds(Share { count: DRIFT * expected * of, of }, 1.0);
+    let score = Share { count, total: 1.0 }
+        .exceeds(Share { count: DRIFT * expected * ratio, total: ratio }, 1.0);
     (score >= LEAST_SCORE + SCORE_PER_LABEL * best.labels.len() as f64).then(|| found(rows, best))
 }
 
 /// Finds where the count is above the expected one, while it is as expected in all other rows. A
 /// new version that takes over the requests of the old one is not reported.
 pub(crate) fn higher_count<'a>(rows: &[Row<'a>], operation: &str) -> Found<'a> {
-    let [all_count, all_expected] = [sum(rows, |row| row.now.count), sum(rows, |row| row.expected)];
+    let all_count = sum(rows, |row| row.now.count);
+    let all_expected = sum(rows, |row| row.expected);
     let rest_is_usual = |count: f64, expected: f64| {
         let [now, usual] =
-            [all_count - count, all_expected - expected].map(|count| Share { count, of: 1.0 });
+            [all_count - count, all_expected - expected].map(|count| Share { count, total: 1.0 });
         now.exceeds(usual, DRIFT).max(usual.exceeds(now, DRIFT)) < LEAST_SCORE
     };
     found(rows, search(rows, operation, rest_is_usual))
 }
 
-/// A row's earlier share is smoothed toward that of its operation, and that one toward the
-/// service's: new versions have no earlier requests.
+/// Sets the expected count of each row from its earlier share. That share is smoothed toward the
+/// share of its operation, and that toward the service's, since new versions have no earlier
+/// requests.
 fn set_expected(rows: &mut [Row<'_>], operation: &str) {
     let mut sums = HashMap::<_, Share>::new();
     for row in &*rows {
         for key in [(row.outcome, None), (row.outcome, Some(row.labels.get(operation)))] {
             let sum = sums.entry(key).or_default();
             sum.count += row.earlier.count;
-            sum.of += row.earlier.of;
+            sum.total += row.earlier.total;
         }
     }
-    let smooth =
-        |own: Share, usual: f64| (own.count + PRIOR_REQUESTS * usual) / (own.of + PRIOR_REQUESTS);
+    let smooth = |own: Share, usual: f64| {
+        (own.count + PRIOR_REQUESTS * usual) / (own.total + PRIOR_REQUESTS)
+    };
     for row in rows {
         let service = sums[&(row.outcome, None)];
-        let of_operation = sums[&(row.outcome, Some(row.labels.get(operation)))];
-        let usual =
-            smooth(row.earlier, smooth(of_operation, (service.count + 1.0) / (service.of + 1.0)));
-        row.expected = row.now.of * usual;
+        let operation_share = sums[&(row.outcome, Some(row.labels.get(operation)))];
+        let usual = smooth(
+            row.earlier,
+            smooth(operation_share, (service.count + 1.0) / (service.total + 1.0)),
+        );
+        row.expected = row.now.total * usual;
     }
 }
 
-/// `may_be_cause` gets the count of a set and the expected one.
+/// Finds the label set with the highest score by beam search. `may_be_cause` gets the count of a
+/// set and its expected count, and can rule the set out.
 fn search<'a>(
     rows: &[Row<'a>],
     operation: &str,
@@ -148,12 +157,12 @@ fn search<'a>(
         for set in &beam {
             let mut parts = HashMap::<_, Vec<u32>>::new();
             for index in &set.rows {
-                rows[*index as usize]
-                    .all_labels()
-                    .for_each(|label| parts.entry(label).or_default().push(*index));
+                for label in rows[*index as usize].all_labels() {
+                    parts.entry(label).or_default().push(*index);
+                }
             }
-            let mut parts =
-                Vec::from_iter(parts.into_iter().filter(|(_, part)| part.len() < set.rows.len()));
+            let mut parts: Vec<_> =
+                parts.into_iter().filter(|(_, part)| part.len() < set.rows.len()).collect();
             parts.sort_unstable_by_key(|(label, _)| (label.0 != operation, *label));
             for (label, part) in parts {
                 if let Some(score) = score(&part, size) {
@@ -174,17 +183,21 @@ fn search<'a>(
 fn found<'a>(rows: &[Row<'a>], set: Set<'a>) -> Found<'a> {
     let common = |members: &[u32]| {
         let mut members = members.iter().map(|index| &rows[*index as usize]);
-        let mut labels = BTreeSet::from_iter(members.next().into_iter().flat_map(Row::all_labels));
-        members.for_each(|row| labels.retain(|label| row.has(*label)));
+        let mut labels: BTreeSet<_> =
+            members.next().into_iter().flat_map(Row::all_labels).collect();
+        for row in members {
+            labels.retain(|label| row.has(*label));
+        }
         labels
     };
     let current = current(rows);
     let distinctive = &common(&set.rows) - &common(&current);
     // A new version has no earlier requests to compare with. Other labels may select the same ones.
     let has_all = |row: &Row<'_>, labels: &[Label<'_>]| labels.iter().all(|label| row.has(*label));
-    let is_old =
-        |labels: &[Label<'_>]| rows.iter().any(|row| row.earlier.of > 0.0 && has_all(row, labels));
-    let old = Vec::from_iter(distinctive.iter().copied().filter(|label| is_old(&[*label])));
+    let is_old = |labels: &[Label<'_>]| {
+        rows.iter().any(|row| row.earlier.total > 0.0 && has_all(row, labels))
+    };
+    let old: Vec<_> = distinctive.iter().copied().filter(|label| is_old(&[*label])).collect();
     let selected = current.iter().filter(|index| has_all(&rows[**index as usize], &old)).count();
     let labels = if !is_old(&set.labels) && is_old(&old) && selected == set.rows.len() {
         old
@@ -192,28 +205,33 @@ fn found<'a>(rows: &[Row<'a>], set: Set<'a>) -> Found<'a> {
         set.labels
     };
     let implied = distinctive.into_iter().filter(|label| !labels.contains(label)).collect();
-    let [own, all] = [&set.rows, &current]
+    let [own, whole] = [&set.rows, &current]
         .map(|members| totals(rows, members))
         .map(|(count, expected)| count - expected);
-    let share = if own > 0.0 { own / own.max(all) } else { 1.0 };
+    let share = if own > 0.0 { own / own.max(whole) } else { 1.0 };
     Found { labels, implied, share }
 }
 
 fn current(rows: &[Row<'_>]) -> Vec<u32> {
     (0..)
         .zip(rows)
-        .filter(|(_, row)| row.now.of + row.expected > 0.0)
+        .filter(|(_, row)| row.now.total + row.expected > 0.0)
         .map(|(index, _)| index)
         .collect()
 }
 
-/// The count of some rows, and the expected one.
+/// Returns the sum of the counts of the rows with these indexes, and that of their expected counts.
 fn totals(rows: &[Row<'_>], members: &[u32]) -> (f64, f64) {
-    let members = members.iter().map(|index| &rows[*index as usize]);
-    members
-        .fold((0.0, 0.0), |(count, expected), row| (count + row.now.count, expected + row.expected))
+    let mut count = 0.0;
+    let mut expected = 0.0;
+    for index in members {
+        let row = &rows[*index as usize];
+        count += row.now.count;
+        expected += row.expected;
+    }
+    (count, expected)
 }
 
-fn sum(rows: &[Row<'_>], of: impl Fn(&Row<'_>) -> f64) -> f64 {
-    rows.iter().map(of).sum()
+fn sum(rows: &[Row<'_>], field: impl Fn(&Row<'_>) -> f64) -> f64 {
+    rows.iter().map(field).sum()
 }

@@ -5,19 +5,19 @@
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Share {
     pub(crate) count: f64,
-    pub(crate) of: f64,
+    pub(crate) total: f64,
 }
 
 impl Share {
     pub(crate) fn value(self) -> f64 {
-        if self.of > 0.0 { self.count / self.of } else { 0.0 }
+        if self.total > 0.0 { self.count / self.total } else { 0.0 }
     }
 
     /// How clearly this share is more than `factor` times another one, as a log-likelihood ratio.
     /// Both counts may vary by chance.
     pub(crate) fn exceeds(self, other: Share, factor: f64) -> f64 {
         let together = self.count + other.count;
-        let expected = together * factor * self.of / (factor * self.of + other.of);
+        let expected = together * factor * self.total / (factor * self.total + other.total);
         if self.count > expected && expected > 0.0 {
             surprise(self.count, expected) + surprise(other.count, together - expected)
         } else {

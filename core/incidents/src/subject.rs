@@ -47,8 +47,8 @@ impl Target {
 }
 
 impl Slice {
-    /// The narrowest slice that has a series.
-    pub(crate) fn of(labels: &Labels) -> Self {
+    /// The narrowest slice that contains the series with these labels.
+    pub(crate) fn from_labels(labels: &Labels) -> Self {
         let environment = ENVIRONMENTS.iter().find_map(|label| labels.get(label));
         Slice {
             environment: Some(environment.unwrap_or_default().into()),

@@ -6,7 +6,7 @@ use tributary_runtime::DAY_MS;
 /// The number of names after which a list says how many more there are.
 const MAX_NAMES: usize = 4;
 
-/// Two digits, or a whole number.
+/// Formats a number with two significant digits, or as a whole number from 10 on.
 pub(crate) fn number(value: f64) -> String {
     if value >= 9.95 {
         return count(value);
@@ -42,6 +42,7 @@ pub(crate) fn time_of_day(time_ms: i64) -> String {
     format!("{:02}:{:02} UTC", minutes / 60, minutes % 60)
 }
 
+/// Formats names as in "a, b and c", and shortens a long list to "a, b, c, d and 3 more services".
 /// `noun` says what the names are, in the plural.
 pub(crate) fn list(names: &[&str], noun: &str) -> String {
     match names {
@@ -55,7 +56,7 @@ pub(crate) fn list(names: &[&str], noun: &str) -> String {
 
 pub(crate) fn labels<'a>(sets: impl IntoIterator<Item = &'a Labels>) -> String {
     let pairs = sets.into_iter().flat_map(Labels::iter);
-    Vec::from_iter(pairs.map(|(name, value)| format!("{name}={value:?}"))).join(", ")
+    pairs.map(|(name, value)| format!("{name}={value:?}")).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The steps in which a page shows a range of time.
+//! The steps in which the web UI shows a range of time.
 
 use tributary_runtime::DAY_MS;
 
@@ -19,7 +19,8 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// Steps are round and aligned, so that the shards can serve them from their summaries.
+    /// Divides a period into steps. They are round and aligned, so that the shards can serve them
+    /// from their summaries.
     pub(crate) fn covering(period: Period, complete_to_ms: i64) -> Self {
         let least_ms = period.length_ms() / MAX_STEPS;
         let round =

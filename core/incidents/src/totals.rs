@@ -7,9 +7,9 @@ use crate::statistics::Share;
 
 /// A change by less than this factor is not reported, unless `SMALL_FACTORS` apply.
 pub(crate) const LEAST_FACTOR: f64 = 2.0;
-/// Requests are not slower while each takes less than this much longer.
+/// The least rise of the mean latency for which requests count as slower.
 pub(crate) const LEAST_ADDED_MS: f64 = 10.0;
-/// A service has stopped once so many requests did not come.
+/// The number of expected requests that have to stay away before a service counts as stopped.
 pub(crate) const MISSED_REQUESTS: f64 = 20.0;
 /// The lowest log-likelihood ratio that is reported. It is high, since thousands of services and
 /// calls are tested twice a minute.
@@ -18,36 +18,43 @@ pub(crate) const LEAST_SCORE: f64 = 12.0;
 const LEAST_DEVIATIONS: f64 = 5.0;
 /// The factor that a latency has to exceed beyond chance.
 const CERTAIN_FACTOR: f64 = 1.5;
-/// The least and the certain factor of a steady change in latency.
+/// The factors that replace `LEAST_FACTOR` and `CERTAIN_FACTOR`, in this order, for a steady change
+/// in latency.
 const SMALL_FACTORS: (f64, f64) = (1.6, 1.2);
-/// The time after which the usual is well known, and the lengths of a steady change.
+/// The length of time that the usual totals have to cover to be well known.
 const KNOWN_AFTER_MS: f64 = 10.0 * 60_000.0;
+/// The durations that a steady change may have, in minutes.
 const STEADY_MINUTES: RangeInclusive<f64> = 4.0..=16.0;
-/// A steady change has this many slower requests.
+/// The least number of slower requests in a steady change.
 const STEADY_REQUESTS: f64 = 13.0;
 /// The factor by which the mean has to rise together with the geometric mean.
 const MEAN_WITH_GEOMETRIC: f64 = 1.2;
 /// The number of requests among which added time has to be spread, so that outliers are no change.
 const LEAST_SLOW_REQUESTS: f64 = 8.0;
-/// The same for the geometric mean, which outliers move less.
+/// The number of slower requests that a rise of the geometric mean needs. It is lower than for the
+/// mean, since outliers move the geometric mean less.
 const LEAST_SHIFTED_REQUESTS: f64 = 5.0;
 
-/// All fields add up over steps, regions and addresses.
+/// The counts and latency sums of some requests or calls. All fields add up over steps, regions and
+/// addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Totals {
     /// The time in which the requests were counted.
     pub duration_ms: f64,
     pub requests: f64,
     pub failures: f64,
-    /// The spans from which these two were counted. Behind a sampler they are fewer, and chance
-    /// depends on them.
+    /// The number of spans from which `requests` was counted. Behind a sampler they are fewer, and
+    /// the random variation depends on them.
     pub seen: f64,
+    /// The number of spans from which `failures` was counted.
     pub seen_failures: f64,
-    /// The sums of the latencies, of their squares, of their [`logarithm`](Totals::logarithm)s, and
-    /// of the squares of those.
+    /// The sum of the latencies.
     pub sum_ms: f64,
+    /// The sum of the squares of the latencies.
     pub squares: f64,
+    /// The sum of the [`logarithm`](Totals::logarithm)s of the latencies.
     pub logarithms: f64,
+    /// The sum of the squares of the logarithms of the latencies.
     pub squared_logarithms: f64,
 }
 
@@ -61,12 +68,13 @@ pub(crate) struct Compared {
 impl Totals {
     pub(crate) const FIELDS: usize = 9;
 
-    /// Latencies below a millisecond count as one, since their ratios do not matter.
+    /// The natural logarithm of a latency. Latencies below a millisecond count as 1 ms, since their
+    /// ratios do not matter.
     pub fn logarithm(latency_ms: f64) -> f64 {
         latency_ms.max(1.0).ln()
     }
 
-    /// Some requests that all have the same latency and outcome.
+    /// The totals of a number of requests that all have the same latency and outcome.
     pub fn of(requests: f64, latency_ms: f64, have_failed: bool) -> Self {
         let logarithm = Totals::logarithm(latency_ms);
         let failures = if have_failed { requests } else { 0.0 };
@@ -119,12 +127,13 @@ impl Totals {
         Totals { duration_ms: duration_ms as f64, ..self }
     }
 
-    /// Zero without requests, like the other ratios.
+    /// The mean latency. It is zero without requests, like the other ratios.
     pub(crate) fn mean_ms(self) -> f64 {
         self.per_request(self.sum_ms)
     }
 
-    /// The geometric mean follows most requests, where the mean follows the slowest ones.
+    /// The geometric mean of the latencies. It follows most requests, where the mean follows the
+    /// slowest ones.
     pub(crate) fn geometric_mean_ms(self) -> f64 {
         if self.requests > 0.0 { self.per_request(self.logarithms).exp() } else { 0.0 }
     }
@@ -134,14 +143,15 @@ impl Totals {
     }
 
     pub(crate) fn per_second(self) -> f64 {
-        Share { count: self.requests, of: self.duration_ms / 1000.0 }.value()
+        Share { count: self.requests, total: self.duration_ms / 1000.0 }.value()
     }
 
     pub(crate) fn seen_share(self) -> f64 {
         if self.requests > 0.0 { self.per_request(self.seen) } else { 1.0 }
     }
 
-    /// A tail sampler may keep all failures, or as few as of other requests.
+    /// The share of the failures whose spans were seen. A tail sampler may keep all failures, or as
+    /// few as of other requests.
     pub(crate) fn seen_share_of_failures(self) -> f64 {
         if self.failures > 0.0 { self.seen_failures / self.failures } else { self.seen_share() }
     }
@@ -162,7 +172,7 @@ impl Totals {
     }
 
     fn per_request(self, sum: f64) -> f64 {
-        Share { count: sum, of: self.requests }.value()
+        Share { count: sum, total: self.requests }.value()
     }
 
     fn variance_of_logarithms(self) -> f64 {
@@ -180,7 +190,7 @@ impl Compared {
         self.now.failures - self.usual.failed_share() * self.now.requests
     }
 
-    /// Negative if requests are missing.
+    /// How many more requests came than at the usual rate. It is negative if requests are missing.
     pub(crate) fn added_requests(self) -> f64 {
         self.now.requests - self.usual.per_second() * self.now.duration_ms / 1000.0
     }
@@ -190,8 +200,11 @@ impl Compared {
         let Compared { now, usual } = self;
         let seen = if usual.failures > 0.0 { usual.seen_share_of_failures() } else { 1.0 }
             .min(now.seen_share_of_failures());
-        let failed = |of: Totals| Share { count: of.failures, of: of.requests };
-        let succeeded = |of: Totals| Share { count: of.requests - of.failures, of: of.requests };
+        let failed = |totals: Totals| Share { count: totals.failures, total: totals.requests };
+        let succeeded = |totals: Totals| Share {
+            count: totals.requests - totals.failures,
+            total: totals.requests,
+        };
         // If most requests fail, the missing successes are evidence too.
         seen * (failed(now).exceeds(failed(usual), factor)
             + succeeded(usual).exceeds(succeeded(now), factor.max(LEAST_FACTOR)))
@@ -240,12 +253,13 @@ impl Compared {
             && factor - CERTAIN_FACTOR >= LEAST_DEVIATIONS * deviation
     }
 
-    /// This is not blinded by a long tail. It also sees the fast requests of a service whose mean is
-    /// that of a few slow ones.
+    /// Whether the geometric mean of the latency has risen beyond chance. A long tail does not hide
+    /// this rise, and it also shows in the fast requests of a service whose mean is that of a few
+    /// slow ones.
     fn has_higher_geometric_mean(self) -> bool {
         let Compared { now, usual } = self;
         let factor = now.geometric_mean_ms() / usual.geometric_mean_ms();
-        let of_mean = now.mean_ms() / usual.mean_ms();
+        let mean_factor = now.mean_ms() / usual.mean_ms();
         let variance = usual.variance_of_logarithms();
         let ((least, certain), variance) = if self.is_steady() {
             (SMALL_FACTORS, variance)
@@ -254,8 +268,8 @@ impl Compared {
         };
         let deviation = self.deviation_of_difference(variance);
         self.adds_time()
-            && factor.max(of_mean) >= least
-            && of_mean >= MEAN_WITH_GEOMETRIC
+            && factor.max(mean_factor) >= least
+            && mean_factor >= MEAN_WITH_GEOMETRIC
             && self.slower_requests() >= LEAST_SHIFTED_REQUESTS
             && (factor / certain).ln() >= LEAST_DEVIATIONS * deviation
     }
@@ -269,8 +283,8 @@ impl Compared {
     }
 
     fn rate_exceeds(self, higher: Totals, lower: Totals) -> bool {
-        let [higher, lower] =
-            [higher, lower].map(|totals| Share { count: totals.requests, of: totals.duration_ms });
+        let [higher, lower] = [higher, lower]
+            .map(|totals| Share { count: totals.requests, total: totals.duration_ms });
         let seen = self.now.seen_share().min(self.usual.seen_share());
         seen * higher.exceeds(lower, LEAST_FACTOR) >= LEAST_SCORE
     }
@@ -301,7 +315,7 @@ impl AddAssign for Totals {
     }
 }
 
-/// Rounding errors make no field negative.
+/// Subtracts field by field, and clamps at zero so that rounding errors make no field negative.
 impl Sub for Totals {
     type Output = Totals;
 
@@ -311,8 +325,8 @@ impl Sub for Totals {
 }
 
 impl Sum for Totals {
-    fn sum<I: Iterator<Item = Totals>>(all: I) -> Totals {
-        all.fold(Totals::default(), Add::add)
+    fn sum<I: Iterator<Item = Totals>>(parts: I) -> Totals {
+        parts.fold(Totals::default(), Add::add)
     }
 }
 

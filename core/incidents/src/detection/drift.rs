@@ -14,15 +14,18 @@ use crate::timeline::HOUR_MS;
 use crate::totals::{Compared, LEAST_FACTOR, Totals};
 
 const EARLIER_DAYS: usize = 7;
-/// The spans that an hour needs to be compared, and the number of such earlier days.
+/// The number of spans that an earlier day's hour needs to be used for comparison.
 const LEAST_SPANS: f64 = 100.0;
+/// The number of earlier days with enough spans that a comparison needs.
 const LEAST_DAYS: usize = 2;
-/// An hour has to exceed that of every earlier day by this factor. A drift also began where it
-/// first exceeded the usual one by this factor.
+/// The factor by which a drifting hour has to exceed the same hour of every earlier day. A drift
+/// also begins where it first exceeded the usual hour by this factor.
 const NEW_HIGH: f64 = 1.2;
-/// A drift goes on while it exceeds the usual by this factor. It has to do so for some hours.
+/// The factor by which an hour has to exceed the usual one for a drift to go on.
 const GOES_ON: f64 = 1.5;
+/// The number of hours for which a drift has to have gone on before it is reported.
 const LEAST_HOURS: i64 = 4;
+/// The number of hours by which the start of a drift is searched backwards at most.
 const MAX_HOURS: i64 = 4 * 24;
 
 /// The totals of a subject in one hour of the day: on each earlier day, and then today.
@@ -41,28 +44,31 @@ pub(super) async fn read_hours(
         step_ms: DAY_MS,
         range_ms: HOUR_MS,
     };
-    let mut all = BTreeMap::new();
+    let mut by_subject = BTreeMap::new();
     let mut add = |Row { slice, target, steps }: Row<'_>| {
         let subject = Subject { slice: slice.with_all_regions(), target: target.clone() };
         let empty = || SameHours([Totals::default().lasting(HOUR_MS); EARLIER_DAYS + 1]);
-        let SameHours(hours) = all.entry(subject).or_insert_with(empty);
-        steps.iter().for_each(|(day, totals)| hours[*day] += *totals);
+        let SameHours(hours) = by_subject.entry(subject).or_insert_with(empty);
+        for (day, totals) in steps {
+            hours[*day] += *totals;
+        }
     };
     aggregates.read(query, names, &mut add).await?;
-    Ok(all)
+    Ok(by_subject)
 }
 
 impl SameHours {
-    fn of(past: &Past, end_ms: i64) -> Self {
+    fn from_past(past: &Past, end_ms: i64) -> Self {
         SameHours(std::array::from_fn(|day| {
             let end_ms = end_ms - (EARLIER_DAYS - day) as i64 * DAY_MS;
             past.totals(end_ms - HOUR_MS, end_ms)
         }))
     }
 
-    /// Today's hour beside the median of the earlier ones, which an incident does not move.
+    /// Pairs today's hour with the median of the earlier days, which one incident does not move.
+    /// `None` if too few earlier days have enough spans.
     pub(super) fn compared(&self, kind: ChangeKind) -> Option<Compared> {
-        let mut earlier = Vec::from_iter(self.earlier());
+        let mut earlier: Vec<_> = self.earlier().collect();
         earlier.sort_by(|a, b| figure(kind, *a).total_cmp(&figure(kind, *b)));
         let now = self.0[EARLIER_DAYS];
         (earlier.len() >= LEAST_DAYS).then(|| Compared { now, usual: earlier[earlier.len() / 2] })
@@ -79,7 +85,10 @@ impl SameHours {
 
     /// The change of this one hour, if it may be the end of a drift.
     pub(super) fn suspect(&self, kind: ChangeKind, end_ms: i64) -> Option<Change> {
-        let totals = self.compared(kind).filter(|_| self.exceeds(kind, LEAST_FACTOR))?;
+        let totals = self.compared(kind)?;
+        if !self.exceeds(kind, LEAST_FACTOR) {
+            return None;
+        }
         let is_lower = |earlier| NEW_HIGH * figure(kind, earlier) < figure(kind, totals.now);
         let change = Change::new(kind, end_ms - HOUR_MS, end_ms, totals);
         (self.earlier().all(is_lower) && change.is_worth_an_incident()).then_some(change)
@@ -90,8 +99,8 @@ impl SameHours {
     }
 }
 
-/// Extends the change of one hour back to the start of its drift. `None` if it is too short for
-/// one. The drift begins after any incident of the subject.
+/// Extends the change of one hour back to the start of its drift. `None` if it has not lasted long
+/// enough to be a drift. The drift begins after any incident of the subject.
 pub(super) fn with_start(
     mut change: Change,
     past: &Past,
@@ -99,7 +108,7 @@ pub(super) fn with_start(
 ) -> Option<Change> {
     for hours in 1..MAX_HOURS {
         let end_ms = change.since_ms;
-        let same_hours = SameHours::of(past, end_ms);
+        let same_hours = SameHours::from_past(past, end_ms);
         let factor = if hours < LEAST_HOURS { GOES_ON } else { NEW_HIGH };
         if !same_hours.exceeds(change.kind, factor) || had_incident(end_ms - HOUR_MS, end_ms) {
             return (hours >= LEAST_HOURS).then_some(change);

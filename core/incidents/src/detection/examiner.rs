@@ -16,30 +16,34 @@ use crate::incident::{Graph, Group, Record, Root, SliceNames, Symptom, Tracing, 
 use crate::subject::{Slice, Subject, Target};
 use crate::timeline::HOUR_MS;
 
-/// The time from which an examiner learns what is usual, before it reports anything.
+/// The length of the time from which an examiner learns what is usual, before it reports anything.
 pub(crate) const WARM_UP_MS: i64 = 3 * HOUR_MS / 2;
-/// The steps that are read at once: at first, and at most.
+/// The number of steps in an examiner's first read. The steps of one read are a block.
 const FIRST_BLOCK_STEPS: usize = 10;
+/// The largest number of steps that are read at once.
 const MAX_BLOCK_STEPS: usize = 240;
 /// The points that a row may take in each step, with a margin for more rows in the next read.
 const POINTS_PER_STEP: usize = 8;
-/// The changes that are followed to their roots in one step, and those whose last two weeks are
-/// read. The others wait, by their impact.
+/// The number of changes that are traced to their roots in one step. The others wait, and those
+/// with the largest impact go first.
 const TRACED_PER_STEP: usize = 500;
+/// The number of changes for which the last two weeks are read in one step. The others wait.
 const PASTS_PER_STEP: usize = 16;
 /// The labels of at most so many roots are searched after each block.
 const SEARCHES_PER_BLOCK: usize = 8;
 const MAX_SYMPTOMS: usize = 10_000;
-/// A change is judged again whenever its impact has grown by this factor, and traced again when its
-/// age has.
+/// The factor by which a dismissed change's impact has to grow before it is judged again, and by
+/// which a symptom's age has to grow before it is traced again.
 const GROWTH: f64 = 1.5;
-/// Once so many changes have begun together and were no habit, the others are none either.
+/// The number of symptoms that have to begin together, so that further such changes skip the test
+/// for a habit.
 const MASS_CHANGES: usize = 10;
 const TOO_MANY_SUBJECTS: &str =
     "some services and calls are not examined, because they do not fit: raise the setting memory";
 const NO_DRIFTS: &str =
     "drifts are not searched, because the earlier days do not fit: raise the setting memory";
 
+/// Finds the changes in a tenant's data step by step, and keeps those that belong to incidents.
 pub(crate) struct Examiner {
     /// The start of the next step.
     pub(crate) position_ms: i64,
@@ -48,7 +52,8 @@ pub(crate) struct Examiner {
     /// The start of the next read. Near the present it is before the position, for late spans.
     read_from_ms: i64,
     block_steps: usize,
-    /// The rows of its largest read. A quiet block says nothing about the next one.
+    /// The number of rows in the largest read so far, which sizes the next block. A quiet block
+    /// says nothing about the next one.
     most_rows: usize,
     max_points: usize,
     tracks: Tracks,
@@ -66,23 +71,25 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) present_ms: i64,
     pub(crate) gaps: &'a [Gap],
     pub(crate) records: &'a BTreeMap<String, Record>,
-    /// The memory that its tracks may take.
+    /// The memory that the examiner's tracks may take.
     pub(crate) max_bytes: usize,
-    /// In a replay, the examiner that follows the present.
+    /// In a replay, the examiner that follows the present. `None` for that examiner itself.
     pub(crate) live: Option<&'a Examiner>,
 }
 
 impl Examiner {
-    /// The examiner continues the changes of `earlier` incidents. One read may have `max_points`.
+    /// Creates an examiner that continues the changes of `earlier` incidents. One read may have up
+    /// to `max_points` points.
     pub(crate) fn new<'a>(
         reports_from_ms: i64,
         earlier: impl Iterator<Item = &'a Record>,
         max_points: usize,
     ) -> Self {
         let mut tracks = Tracks::new();
-        let symptoms = earlier.flat_map(|record| &record.symptoms);
-        let symptoms =
-            Vec::from_iter(symptoms.map(|of| Symptom { is_resumed: true, ..of.clone() }));
+        let symptoms: Vec<_> = earlier
+            .flat_map(|record| &record.symptoms)
+            .map(|symptom| Symptom { is_resumed: true, ..symptom.clone() })
+            .collect();
         for symptom in symptoms.iter().filter(|symptom| !symptom.is_drift) {
             tracks.resume(&symptom.subject, symptom.change.clone());
         }
@@ -142,14 +149,16 @@ impl Examiner {
         self.search_labels(around.aggregates).await
     }
 
-    /// Returns the incidents that it has, and forgets those that no later change can continue. The
-    /// flag tells which these are.
+    /// Returns a draft record for each current incident, with a flag that is true if it is final:
+    /// no later change can continue it. The examiner forgets the final incidents.
     pub(crate) fn take_drafts(&mut self) -> Vec<(Record, bool)> {
         let mut is_kept = vec![true; self.symptoms.len()];
         let mut drafts = Vec::new();
         for group in self.groups() {
             let is_final = group.is_final(self.position_ms - MAX_DELAY_MS);
-            group.indexes().for_each(|at| is_kept[at] = !is_final);
+            for at in group.indexes() {
+                is_kept[at] = !is_final;
+            }
             drafts.push((group.draft(), is_final));
         }
         let mut is_kept = is_kept.into_iter();
@@ -157,17 +166,22 @@ impl Examiner {
         drafts
     }
 
-    /// Removes the numbers of requests that it has examined before a time, by the start of their
-    /// step.
+    /// Removes and returns the number of examined requests in each step before `before_ms`, by the
+    /// start of the step.
     pub(crate) fn take_requests(&mut self, before_ms: i64) -> BTreeMap<i64, f64> {
         let later = self.tracks.requests.split_off(&before_ms);
         std::mem::replace(&mut self.tracks.requests, later)
     }
 
-    /// Why incidents may go unnoticed.
+    /// The reason why incidents may go unnoticed at present, if there is one.
     pub(crate) fn problem(&self) -> Option<&'static str> {
-        let of_tracks = self.tracks.is_full.then_some(TOO_MANY_SUBJECTS);
-        of_tracks.or(self.skips_drifts.then_some(NO_DRIFTS))
+        if self.tracks.is_full {
+            Some(TOO_MANY_SUBJECTS)
+        } else if self.skips_drifts {
+            Some(NO_DRIFTS)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -183,7 +197,7 @@ impl Examiner {
         let steps = ((end_ms - start_ms) / STEP_MS) as usize;
         let query =
             Query { targets: Targets::All, start_ms, steps, step_ms: STEP_MS, range_ms: STEP_MS };
-        // This stays if the read takes too much memory.
+        // The halved block size stays in effect if the read fails for taking too much memory.
         self.block_steps = self.block_steps.div_ceil(2);
         loop {
             self.tracks.tidy(start_ms);
@@ -245,7 +259,7 @@ impl Examiner {
             let Some((track, at)) = self.tracks.find(&subject, &change) else { continue };
             track.correct_start(at);
             let change = track.changes[at].change.clone();
-            let graph = graphs.of(&self.tracks, &subject.slice, &change);
+            let graph = graphs.for_change(&self.tracks, &subject.slice, &change);
             let found = self.tracing(graph, now_ms).symptoms(&subject, &change);
             let mut is_symptom = !found.is_empty() && change.is_worth_an_incident();
             if is_symptom && !self.joins_an_incident(&found[0]) {
@@ -276,7 +290,8 @@ impl Examiner {
         Ok(())
     }
 
-    /// The roots of a change become clearer in its first minutes. After them they stay.
+    /// Traces young symptoms to their roots again. The roots of a change become clearer in its
+    /// first minutes, and stay fixed after that.
     fn trace_again(&mut self, graphs: &mut Graphs, now_ms: i64) {
         let is_due = |symptom: &&Symptom| {
             let [age_ms, traced_age_ms] =
@@ -287,15 +302,17 @@ impl Examiner {
                 && age_ms as f64 >= GROWTH * traced_age_ms as f64
         };
         let due = self.symptoms.iter().filter(is_due).take(TRACED_PER_STEP);
-        let mut due = Vec::from_iter(due.cloned());
+        let mut due: Vec<_> = due.cloned().collect();
         due.dedup_by(|a, b| a.is_of(&b.subject, &b.change));
         for Symptom { subject, change, found_ms, .. } in due {
-            let graph = graphs.of(&self.tracks, &subject.slice, &change);
+            let graph = graphs.for_change(&self.tracks, &subject.slice, &change);
             let found = self.tracing(graph, found_ms).symptoms(&subject, &change);
             if found.is_empty() {
-                let own =
-                    self.symptoms.iter_mut().filter(|symptom| symptom.is_of(&subject, &change));
-                own.for_each(|symptom| symptom.traced_ms = now_ms);
+                for symptom in &mut self.symptoms {
+                    if symptom.is_of(&subject, &change) {
+                        symptom.traced_ms = now_ms;
+                    }
+                }
             } else {
                 self.symptoms.retain(|symptom| !symptom.is_of(&subject, &change));
                 self.symptoms.extend(found);
@@ -367,12 +384,14 @@ impl Examiner {
             let kinds = [ChangeKind::Failures, ChangeKind::Slow].into_iter();
             kinds.filter_map(move |kind| Some((subject, same_hours.suspect(kind, now_ms)?)))
         });
-        let mut suspects = Vec::from_iter(suspects.filter(|(subject, change)| {
-            let is_known = |other: &Symptom| {
-                other.subject.target == subject.target && other.change.last_ms > change.since_ms
-            };
-            !self.tracks.has_changes(&subject.target) && !self.symptoms.iter().any(is_known)
-        }));
+        let mut suspects: Vec<_> = suspects
+            .filter(|(subject, change)| {
+                let is_known = |other: &Symptom| {
+                    other.subject.target == subject.target && other.change.last_ms > change.since_ms
+                };
+                !self.tracks.has_changes(&subject.target) && !self.symptoms.iter().any(is_known)
+            })
+            .collect();
         suspects.sort_by(|a, b| b.1.impact().weight().total_cmp(&a.1.impact().weight()));
         for (subject, change) in suspects.into_iter().take(PASTS_PER_STEP) {
             let past = Past::read(around.aggregates, &mut self.names, subject, now_ms).await?;
@@ -387,7 +406,8 @@ impl Examiner {
             self.symptoms.push(Symptom::from_drift(
                 subject.clone(),
                 change,
-                (root, totals),
+                root,
+                totals,
                 path,
                 slice_names,
             ));
@@ -403,7 +423,7 @@ impl Examiner {
         let groups = self.groups();
         let described = groups.iter().flat_map(Group::described);
         let described = described.filter(|at| self.symptoms[*at].description.is_some());
-        for at in Vec::from_iter(described.take(SEARCHES_PER_BLOCK)) {
+        for at in described.take(SEARCHES_PER_BLOCK).collect::<Vec<_>>() {
             let symptom = &mut self.symptoms[at];
             let Some(description) = symptom.description.take() else { continue };
             let Some(question) = description.question() else { continue };
@@ -416,14 +436,14 @@ impl Examiner {
     }
 }
 
-/// The graphs of the latest changes. Changes that begin together have the same one.
+/// A small cache of call graphs, by slice and period. Changes that begin together share a graph.
 #[derive(Default)]
 struct Graphs(BTreeMap<(Slice, i64, i64), Graph>);
 
 impl Graphs {
     const MAX: usize = 8;
 
-    fn of(&mut self, tracks: &Tracks, slice: &Slice, change: &Change) -> &Graph {
+    fn for_change(&mut self, tracks: &Tracks, slice: &Slice, change: &Change) -> &Graph {
         let key = (slice.clone(), change.since_ms, change.last_ms);
         if self.0.len() >= Self::MAX && !self.0.contains_key(&key) {
             self.0.pop_first();
@@ -432,17 +452,20 @@ impl Graphs {
     }
 }
 
-/// Tells whether a target was part of an incident within a time range.
+/// Returns a predicate that tells whether `target` was part of an incident between two times.
 fn had_incident(
     records: &BTreeMap<String, Record>,
     target: &Target,
     now_ms: i64,
 ) -> impl Fn(i64, i64) -> bool + use<> {
     let valid = records.values().filter(|record| !record.is_withdrawn());
-    let own = valid.flat_map(|record| &record.symptoms).filter(|of| of.subject.target == *target);
+    let own = valid
+        .flat_map(|record| &record.symptoms)
+        .filter(|symptom| symptom.subject.target == *target);
     // A replay has to find a drift again, although it has a record.
-    let own = own.filter(|of| !of.is_drift || of.change.last_ms < now_ms);
-    let periods = Vec::from_iter(own.map(|of| (of.change.since_ms, of.change.last_ms)));
+    let own = own.filter(|symptom| !symptom.is_drift || symptom.change.last_ms < now_ms);
+    let periods: Vec<_> =
+        own.map(|symptom| (symptom.change.since_ms, symptom.change.last_ms)).collect();
     move |start_ms, end_ms| {
         periods.iter().any(|(since_ms, last_ms)| *since_ms < end_ms && start_ms < *last_ms)
     }

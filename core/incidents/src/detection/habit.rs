@@ -14,17 +14,19 @@ use crate::totals::{Compared, LEAST_FACTOR, LEAST_SCORE};
 const DAYS_OF_A_HABIT: usize = 3;
 /// How much earlier or later than today a job may have begun.
 const SAME_TIME_MS: i64 = HOUR_MS;
-/// Earlier changes are measured against this time before them.
+/// The length of the time before an earlier change against which that change is measured.
 const BEFORE_MS: i64 = HOUR_MS / 2;
 /// The failures or requests that an earlier change needs, so that it was no chance.
 const LEAST_EVENTS: f64 = 5.0;
 /// While a change is shorter than this, earlier incidents count as a habit too. Otherwise the cold
 /// starts of a service would stay incidents for ever, only because the first ones were.
 const BRIEF_MS: i64 = 5 * 60_000;
-/// Fewer requests are the end of a burst if there were as few within this time before.
+/// The time before a fall in traffic that is searched for equally low traffic. If there was some,
+/// the fall is only the end of a burst.
 const BURST_MS: i64 = 3 * HOUR_MS;
 
-/// `had_incident` tells whether the subject was part of one within a time range.
+/// Whether a change is a habit of its subject, judged by the subject's past. `had_incident` tells
+/// whether the subject was part of an incident between two times.
 pub(super) fn is_habit(
     change: &Change,
     past: &Past,
@@ -61,7 +63,7 @@ pub(super) fn is_habit(
     // Traffic has more habits than failures and latency have.
     let one_day_suffices =
         change.kind == ChangeKind::Traffic || (change.is_of_traffic() && known_days <= 1);
-    let days = Vec::from_iter((1..=7).chain([14]).filter(came_on));
+    let days: Vec<_> = (1..=7).chain([14]).filter(came_on).collect();
     let is_scheduled = days.len() >= known_days.clamp(2, DAYS_OF_A_HABIT)
         || days.ends_with(&[7, 14])
         || (one_day_suffices && days.iter().any(was_no_incident));
@@ -73,7 +75,8 @@ pub(super) fn is_habit(
     is_scheduled || is_frequent(earlier, length_ms) || ends_a_burst(change, past)
 }
 
-/// A measure in which an earlier change with other numbers of requests can be compared.
+/// The size of a change, in a measure that is comparable between times with different traffic. It
+/// is 0 if there are too few events to tell.
 fn size(kind: ChangeKind, totals @ Compared { now, usual }: Compared) -> f64 {
     match kind {
         _ if usual.seen < LEAST_EVENTS => 0.0,

@@ -5,12 +5,12 @@ use crate::change::{Change, ChangeKind, STEP_MS};
 use crate::statistics::Share;
 use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, LEAST_SCORE, Totals};
 
-/// The spans that have to show what is usual.
+/// The number of spans that are needed to know what is usual.
 const LEAST_USUAL_SPANS: f64 = 10.0;
-/// The steps in which requests have to be slow. One pause of a process delays all its requests, and
-/// is no change.
+/// The number of steps in which requests have to be slow to make a change. One pause of a process
+/// delays all its requests, and is no change.
 const LEAST_SLOW_STEPS: usize = 3;
-/// From this share of failures on, one step suffices.
+/// The error rate from which on the failures of a single step suffice for a change.
 const OUTAGE_SHARE: f64 = 0.9;
 const STEPS_PER_MINUTE: usize = (60_000 / STEP_MS) as usize;
 
@@ -18,12 +18,12 @@ const STEPS_PER_MINUTE: usize = (60_000 / STEP_MS) as usize;
 pub(super) struct Step {
     pub(super) start_ms: i64,
     pub(super) totals: Totals,
-    /// Whether it shows what is usual for a change that begins after it.
+    /// Whether the step counts toward the usual totals of a change that begins after it.
     pub(super) is_usual: bool,
 }
 
-/// Finds more failures or slower requests, which go on until `end_ms`. `usual` is of the time
-/// before the steps.
+/// Finds a rise in failures or latency that goes on until `end_ms`. `usual` has the totals of the
+/// time before the steps.
 pub(super) fn find(kind: ChangeKind, usual: Totals, steps: &[Step], end_ms: i64) -> Option<Change> {
     let likeliest = |likelihood: fn(Compared) -> f64| {
         let (first, mut totals) = likeliest_start(usual, steps, likelihood)?;
@@ -33,8 +33,8 @@ pub(super) fn find(kind: ChangeKind, usual: Totals, steps: &[Step], end_ms: i64)
     };
     if kind == ChangeKind::Failures {
         let (change, steps) = likeliest(failures_likelihood)?;
-        return (change.totals.fails_more() && keeps_failing(change.totals, steps))
-            .then_some(change);
+        let is_change = change.totals.fails_more() && keeps_failing(change.totals, steps);
+        return is_change.then_some(change);
     }
     [geometric_mean_likelihood, mean_likelihood].into_iter().find_map(|likelihood| {
         let (change, steps) = likeliest(likelihood)?;
@@ -44,8 +44,8 @@ pub(super) fn find(kind: ChangeKind, usual: Totals, steps: &[Step], end_ms: i64)
     })
 }
 
-/// Finds a sudden fall of the traffic, with so many steady steps on both sides. Traffic also falls
-/// every evening, but slowly. `steps` has those without requests too.
+/// Finds a sudden fall of the traffic, with `steady` steady steps on both sides. Traffic also falls
+/// every evening, but slowly. `steps` includes the steps without requests.
 pub(super) fn find_drop(
     earlier: Totals,
     steps: &[Totals],
@@ -55,12 +55,12 @@ pub(super) fn find_drop(
     if steps.len() < 2 * steady {
         return None;
     }
-    let all: f64 = steps.iter().map(|step| step.requests).sum();
+    let requests: f64 = steps.iter().map(|step| step.requests).sum();
     let mut before = 0.0;
     let likelihoods = (1..steps.len()).map(|first| {
         before += steps[first - 1].requests;
-        let after = Share { count: all - before, of: (steps.len() - first) as f64 };
-        (first, Share { count: before, of: first as f64 }.exceeds(after, 1.0))
+        let after = Share { count: requests - before, total: (steps.len() - first) as f64 };
+        (first, Share { count: before, total: first as f64 }.exceeds(after, 1.0))
     });
     let (first, _) = likelihoods.max_by(|a, b| a.1.total_cmp(&b.1))?;
     let (before, after) = steps.split_at(first);
@@ -85,13 +85,14 @@ pub(super) fn find_drop(
 /// Whether there are more failures without the worst step too. One restart fails the requests that
 /// are under way, and is no change.
 fn keeps_failing(Compared { now, usual }: Compared, steps: &[Step]) -> bool {
-    let all = steps.iter().map(|step| step.totals);
-    let worst = all.max_by(|a, b| a.failures.total_cmp(&b.failures)).unwrap_or_default();
+    let by_step = steps.iter().map(|step| step.totals);
+    let worst = by_step.max_by(|a, b| a.failures.total_cmp(&b.failures)).unwrap_or_default();
     let rest = Compared { now: now - worst, usual };
     now.failed_share() >= OUTAGE_SHARE || rest.failures_exceed(LEAST_FACTOR) >= LEAST_SCORE / 2.0
 }
 
-/// Returns the index of the first step, and the totals from there on beside the usual ones.
+/// Finds the step at which a change has most likely begun. Returns its index, and the totals from
+/// there on beside the usual ones.
 fn likeliest_start(
     usual: Totals,
     steps: &[Step],
@@ -126,7 +127,8 @@ fn mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     if !may_be_slower(totals) {
         return 0.0;
     }
-    let [now, usual] = [now, usual].map(|of| Share { count: of.requests, of: of.sum_ms });
+    let [now, usual] =
+        [now, usual].map(|totals| Share { count: totals.requests, total: totals.sum_ms });
     usual.exceeds(now, 1.0)
 }
 

@@ -8,18 +8,19 @@ use crate::subject::Subject;
 use crate::timeline::HOUR_MS;
 use crate::totals::Totals;
 
-/// The shards have summaries of this length.
+/// The length of one step of a subject's past. The shards have summaries of this length.
 pub(super) const PAST_STEP_MS: i64 = 5 * 60_000;
 const PAST_MS: i64 = 14 * DAY_MS + 2 * HOUR_MS;
 
 pub(super) struct Past {
     start_ms: i64,
-    /// For each step and for the end, the totals of all steps before.
+    /// The prefix sums of the steps: entry `n` has the totals of the first `n` steps.
     sums: Vec<Totals>,
 }
 
 impl Past {
-    /// Reads the time up to `end_ms`. It has no requests if the subject is too large to be read.
+    /// Reads a subject's two weeks up to `end_ms`. The result has no requests if the subject is too
+    /// large to be read.
     pub(super) async fn read(
         aggregates: &dyn Aggregates,
         names: &mut Names,
@@ -34,7 +35,9 @@ impl Past {
         let mut by_step = vec![Totals::default(); steps];
         let mut add = |row: Row<'_>| {
             if subject.slice.contains(row.slice) {
-                row.steps.iter().for_each(|(step, totals)| by_step[*step] += *totals);
+                for (step, totals) in row.steps {
+                    by_step[*step] += *totals;
+                }
             }
         };
         unless_too_much(aggregates.read(query, names, &mut add).await)?;
@@ -60,7 +63,8 @@ impl Past {
     }
 }
 
-/// A read that only adds to an incident must not stop the examination if it is too large.
+/// Replaces the error that a read is too large by an empty result. A read that only adds detail to
+/// an incident must not stop the examination.
 pub(super) fn unless_too_much<T: Default>(read: Result<T, SourceError>) -> Result<T, SourceError> {
     match read {
         Err(SourceError::TooMuch(_)) => Ok(T::default()),

@@ -14,20 +14,23 @@ use crate::totals::{Compared, LEAST_ADDED_MS, MISSED_REQUESTS, Totals};
 pub(super) const NORMAL_AFTER_MS: i64 = DAY_MS;
 /// A change that is not part of an incident counts as normal after this time.
 const IGNORED_NORMAL_AFTER_MS: i64 = HOUR_MS;
-/// The number of steps with requests that are kept one by one. A change is found within them.
+/// The number of steps with requests that a track keeps individually. Changes are searched within
+/// them.
 const RECENT_STEPS: usize = 32;
 pub(super) const RECENT_MS: i64 = RECENT_STEPS as i64 * STEP_MS;
-/// Earlier steps fade with this time constant, as long as so many spans remain.
+/// The time constant with which earlier steps fade from the usual totals.
 const MEMORY_MS: f64 = 30.0 * 60_000.0;
+/// The usual totals fade only while they have more than this many spans.
 const KEPT_SPANS: f64 = 100.0;
-/// Fewer failures leave their usual share so uncertain that even a tenfold rise could be chance.
-/// They are remembered for as long as a new examiner would read, so that a replay agrees.
+/// The number of failures below which the usual failures do not fade. Fewer leave the usual error
+/// rate so uncertain that even a tenfold rise could be chance. They are remembered for as long as a
+/// new examiner would read, so that a replay agrees.
 const KEPT_FAILURES: f64 = 20.0;
 /// The time for which a service must have had requests before it can stop, or lose them.
 const STEADY_MS: i64 = 5 * 60_000;
 /// A service has stopped only after so many times its longest recent pause.
 const PAUSES_UNTIL_STOPPED: f64 = 3.0;
-/// The factor by which that pause fades with each step that has requests.
+/// The factor by which a service's longest recent pause fades with each step that has requests.
 const PAUSE_FADING: f64 = 0.998;
 /// A change starts anew at a step from which on its figure is this many times as high.
 const ESCALATION: f64 = 3.0;
@@ -41,7 +44,7 @@ pub(super) struct Track {
     /// The start of the first step with requests, and the end of the last one.
     pub(super) first_ms: i64,
     pub(super) last_ms: i64,
-    /// The time since which all spans have arrived, and the traffic has had no change.
+    /// The time since which no spans have been missing and the traffic has had no change.
     steady_ms: i64,
     longest_pause_ms: f64,
 }
@@ -50,11 +53,11 @@ pub(super) struct Track {
 pub(super) struct Candidate {
     pub(super) change: Change,
     pub(super) is_symptom: bool,
-    /// The weight of its impact when it was last found to be no symptom.
+    /// The weight of the change's impact when it was last judged to be no symptom, or 0.
     pub(super) dismissed_at: f64,
 }
 
-/// The totals of a step in half their usual size, since there are a million of them.
+/// The totals of one step, stored as `f32` to halve their size, since there are a million cells.
 #[derive(Clone, Copy)]
 pub(super) struct Cell {
     pub(super) start_ms: i64,
@@ -63,7 +66,7 @@ pub(super) struct Cell {
     changed: u8,
 }
 
-/// What can change independently.
+/// A property of a subject's requests that can change independently of the others.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Aspect {
     Failures,
@@ -78,7 +81,7 @@ impl Track {
             known.change.kind == change.kind && known.change.since_ms == change.since_ms
         };
         if change.phase != Phase::Accepted && !self.changes.iter().any(is_known) {
-            self.earlier[Aspect::of(change.kind) as usize] = change.totals.usual;
+            self.earlier[Aspect::for_kind(change.kind) as usize] = change.totals.usual;
             self.changes.push(Candidate { change, is_symptom: true, dismissed_at: 0.0 });
         }
     }
@@ -152,8 +155,8 @@ impl Track {
         }
         let Compared { now: whole, usual } = change.totals;
         let is_inside = |cell: &&Cell| (change.since_ms..change.last_ms).contains(&cell.start_ms);
-        let steps =
-            Vec::from_iter(self.recent.iter().filter(is_inside).map(|cell| cell.step(false)));
+        let steps: Vec<_> =
+            self.recent.iter().filter(is_inside).map(|cell| cell.step(false)).collect();
         let Some(later) = onset::find(change.kind, usual, &steps, change.last_ms) else { return };
         let before = whole - later.totals.now;
         if later.since_ms > change.since_ms
@@ -163,7 +166,7 @@ impl Track {
         }
     }
 
-    /// The usual number of requests in a step. It is 0 in the first minutes.
+    /// The usual number of requests in a step. It is 0 in the track's first minutes.
     pub(super) fn usual_per_step(&self) -> f64 {
         self.earlier[Aspect::Traffic as usize].per_second() * (STEP_MS / 1000) as f64
     }
@@ -187,8 +190,11 @@ impl Track {
             self.remember(oldest);
         }
         let mut cell = Cell::new(start_ms, totals.lasting(pause_ms + STEP_MS));
-        let begun = self.changes.iter().filter(|known| known.change.since_ms <= start_ms);
-        begun.for_each(|known| cell.mark(Aspect::of(known.change.kind), true));
+        for known in &self.changes {
+            if known.change.since_ms <= start_ms {
+                cell.mark(Aspect::for_kind(known.change.kind), true);
+            }
+        }
         if !is_complete {
             cell.mark(Aspect::Traffic, true);
         }
@@ -222,33 +228,42 @@ impl Track {
         } else if is_complete || !seems_missing {
             change.follow(step, end_ms);
         }
-        let aspect = Aspect::of(change.kind);
+        let aspect = Aspect::for_kind(change.kind);
         let usual_from_ms = if change.phase == Phase::Ended {
             change.last_ms
         } else if change.last_ms - change.since_ms >= lifetime_ms {
             change.phase = Phase::Accepted;
             self.earlier[aspect as usize] = Totals::default();
-            self.recent.iter_mut().for_each(|cell| cell.mark(aspect, true));
+            for cell in &mut self.recent {
+                cell.mark(aspect, true);
+            }
             change.since_ms
         } else {
             return;
         };
-        let cells = self.recent.iter_mut().filter(|cell| cell.start_ms >= usual_from_ms);
-        cells.for_each(|cell| cell.mark(aspect, false));
+        for cell in &mut self.recent {
+            if cell.start_ms >= usual_from_ms {
+                cell.mark(aspect, false);
+            }
+        }
     }
 
     fn open(&mut self, change: Option<Change>) {
         let Some(change) = change else { return };
-        let cells = self.recent.iter_mut().filter(|cell| cell.start_ms >= change.since_ms);
-        cells.for_each(|cell| cell.mark(Aspect::of(change.kind), true));
+        for cell in &mut self.recent {
+            if cell.start_ms >= change.since_ms {
+                cell.mark(Aspect::for_kind(change.kind), true);
+            }
+        }
         self.changes.push(Candidate { change, is_symptom: false, dismissed_at: 0.0 });
     }
 
     fn has_change(&self, aspect: Aspect) -> bool {
-        self.changes.iter().any(|known| Aspect::of(known.change.kind) == aspect)
+        self.changes.iter().any(|known| Aspect::for_kind(known.change.kind) == aspect)
     }
 
-    /// What is usual before one of the recent steps.
+    /// The usual totals of an aspect, from all steps before the recent step with the index
+    /// `before`.
     fn usual(&self, aspect: Aspect, before: usize) -> Totals {
         let usual = self.recent.range(..before).filter(|cell| cell.is_usual(aspect));
         self.earlier[aspect as usize] + usual.map(Cell::totals).sum()
@@ -269,9 +284,10 @@ impl Track {
     fn find_onset(&self, aspect: Aspect, end_ms: i64) -> Option<Change> {
         let first = self.recent.iter().rposition(|cell| cell.has_changed(aspect));
         let first = first.map_or(0, |last_changed| last_changed + 1);
-        let steps = self.recent.range(first..).map(|cell| cell.step(cell.is_usual(aspect)));
+        let steps: Vec<_> =
+            self.recent.range(first..).map(|cell| cell.step(cell.is_usual(aspect))).collect();
         let kind = if aspect == Aspect::Failures { ChangeKind::Failures } else { ChangeKind::Slow };
-        onset::find(kind, self.usual(aspect, first), &Vec::from_iter(steps), end_ms)
+        onset::find(kind, self.usual(aspect, first), &steps, end_ms)
     }
 
     fn find_stop(&self, end_ms: i64) -> Option<Change> {
@@ -329,7 +345,8 @@ impl Cell {
         self.changed & 1 << aspect as u8 != 0
     }
 
-    /// Requests that fail may be much faster than usual.
+    /// Whether this step shows what is usual for an aspect. A step with more failures does not show
+    /// the usual latency, since requests that fail may be much faster.
     fn is_usual(&self, aspect: Aspect) -> bool {
         !(self.has_changed(aspect)
             || (aspect == Aspect::Latency && self.has_changed(Aspect::Failures)))
@@ -343,7 +360,7 @@ impl Cell {
 impl Aspect {
     const ALL: [Aspect; 3] = [Aspect::Failures, Aspect::Latency, Aspect::Traffic];
 
-    fn of(kind: ChangeKind) -> Self {
+    fn for_kind(kind: ChangeKind) -> Self {
         match kind {
             ChangeKind::Failures => Aspect::Failures,
             ChangeKind::Slow => Aspect::Latency,

@@ -22,7 +22,7 @@ fn changes(counts: impl Fn(i64) -> Counts) -> Vec<(ChangeKind, i64, Option<i64>)
             true,
         );
         for Candidate { change, .. } in
-            track.changes.iter().filter(|of| of.change.is_worth_an_incident())
+            track.changes.iter().filter(|known| known.change.is_worth_an_incident())
         {
             let end = (!change.is_open()).then_some(change.last_ms / 60_000);
             found.insert((change.since_ms / 60_000, change.kind), end);
@@ -112,8 +112,9 @@ fn a_rise_of_rare_failures_is_found_in_a_service_with_few_requests() {
         let totals = Totals::of(20.0 - failures, 10.0, false) + Totals::of(failures, 10.0, true);
         track.add_step(step * STEP_MS, totals, true, true);
     }
-    let found = track.changes.iter().map(|of| (of.change.kind, of.change.since_ms / STEP_MS));
-    assert_eq!(Vec::from_iter(found), [(Failures, CALM_STEPS)]);
+    let found =
+        track.changes.iter().map(|known| (known.change.kind, known.change.since_ms / STEP_MS));
+    assert_eq!(found.collect::<Vec<_>>(), [(Failures, CALM_STEPS)]);
 }
 
 #[test]

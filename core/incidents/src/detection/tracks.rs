@@ -16,13 +16,13 @@ use crate::totals::Totals;
 /// The longest time for which a subject's steps wait because its spans are always late, as they are
 /// behind a Collector that samples whole traces.
 pub(crate) const MAX_DELAY_MS: i64 = 6 * STEP_MS;
-/// A step has arrived if it has this share of the usual requests.
+/// A step counts as arrived once it has this share of the usual requests.
 const ARRIVED_SHARE: f64 = 2.0 / 3.0;
 /// A subject without requests is forgotten after this time.
 const IDLE_MS: i64 = 3 * HOUR_MS;
 /// The address of a new pod has got its name within this time, or belongs to a foreign host.
 const NAMING_MS: i64 = HOUR_MS / 2;
-/// A change adds nothing if those of narrower slices have this share of its impact.
+/// A change is redundant if the changes of narrower slices have more than this share of its impact.
 const EXPLAINED_SHARE: f64 = 2.0 / 3.0;
 const TRACK_BYTES: usize = 2048;
 
@@ -34,8 +34,10 @@ pub(super) struct Tracks {
     pub(super) is_full: bool,
     /// The narrowest slices, each with the end of its latest step with requests.
     slices: BTreeMap<Slice, i64>,
-    /// Whether there are several. Otherwise the slices of all together would repeat the others.
+    /// Whether the tenant has several environments. Only then is there a slice for all of them
+    /// together, which would otherwise repeat the single one.
     pub(super) has_environments: bool,
+    /// Whether the tenant has several regions. Only then are there slices for all regions together.
     pub(super) has_regions: bool,
     /// The requests of all services that were added to their tracks, by the start of their step.
     pub(super) requests: BTreeMap<i64, f64>,
@@ -49,7 +51,8 @@ struct Sliced {
     waiting: Vec<Cell>,
     /// The start of the step that is added next.
     next_ms: i64,
-    /// How far that stays behind the present: the shortest delay with which a step has arrived.
+    /// How far the track stays behind the present: the shortest delay with which a step has
+    /// arrived.
     delay_ms: i64,
 }
 
@@ -67,7 +70,7 @@ impl Tracks {
         }
     }
 
-    /// Beyond about this memory, new subjects are left out.
+    /// Sets the approximate memory limit of the tracks, beyond which new subjects get no track.
     pub(super) fn limit(&mut self, max_bytes: usize) {
         self.max_count = max_bytes / TRACK_BYTES;
         self.is_full = false;
@@ -75,23 +78,26 @@ impl Tracks {
 
     pub(super) fn resume(&mut self, Subject { slice, target }: &Subject, change: Change) {
         self.note_slice(slice, change.last_ms);
-        let all = self.by_target.entry(target.clone()).or_default();
-        if !all.iter().any(|sliced| sliced.slice == *slice) {
-            all.push(Sliced::new(slice.clone()));
+        let target_tracks = self.by_target.entry(target.clone()).or_default();
+        if !target_tracks.iter().any(|sliced| sliced.slice == *slice) {
+            target_tracks.push(Sliced::new(slice.clone()));
             self.count += 1;
         }
-        let own = all.iter_mut().filter(|sliced| sliced.slice == *slice);
-        own.for_each(|sliced| sliced.track.resume(change.clone()));
+        for sliced in target_tracks {
+            if sliced.slice == *slice {
+                sliced.track.resume(change.clone());
+            }
+        }
     }
 
     /// Drops the steps that were not added, and forgets the subjects that have ended.
     pub(super) fn tidy(&mut self, now_ms: i64) {
-        self.by_target.retain(|_, all| {
-            all.retain_mut(|Sliced { track, waiting, .. }| {
+        self.by_target.retain(|_, target_tracks| {
+            target_tracks.retain_mut(|Sliced { track, waiting, .. }| {
                 *waiting = Vec::new();
                 !track.changes.is_empty() || track.last_ms > now_ms - IDLE_MS
             });
-            !all.is_empty()
+            !target_tracks.is_empty()
         });
         self.slices.retain(|_, last_ms| *last_ms > now_ms - IDLE_MS);
         self.count = self.by_target.values().map(Vec::len).sum();
@@ -104,24 +110,25 @@ impl Tracks {
         if !self.by_target.contains_key(target) {
             self.by_target.insert(target.clone(), Vec::new());
         }
-        let all = self.by_target.get_mut(target).expect("it was inserted");
+        let target_tracks = self.by_target.get_mut(target).expect("it was inserted");
         let wanted = 1 + usize::from(self.has_regions) + usize::from(self.has_environments);
-        if all.iter().filter(|sliced| sliced.slice.contains(slice)).count() < wanted {
-            let of_environment = self.has_regions.then(|| slice.with_all_regions());
-            let of_all = self.has_environments.then(Slice::default);
-            for slice in [Some(slice.clone()), of_environment, of_all].into_iter().flatten() {
-                if all.iter().any(|sliced| sliced.slice == slice) {
+        if target_tracks.iter().filter(|sliced| sliced.slice.contains(slice)).count() < wanted {
+            let all_regions = self.has_regions.then(|| slice.with_all_regions());
+            let all_environments = self.has_environments.then(Slice::default);
+            for slice in [Some(slice.clone()), all_regions, all_environments].into_iter().flatten()
+            {
+                if target_tracks.iter().any(|sliced| sliced.slice == slice) {
                     continue;
                 }
                 if self.count < self.max_count {
-                    all.push(Sliced::new(slice));
+                    target_tracks.push(Sliced::new(slice));
                     self.count += 1;
                 } else {
                     self.is_full = true;
                 }
             }
         }
-        for sliced in all.iter_mut().filter(|sliced| sliced.slice.contains(slice)) {
+        for sliced in target_tracks.iter_mut().filter(|sliced| sliced.slice.contains(slice)) {
             sliced.load(start_ms, steps);
         }
     }
@@ -136,12 +143,12 @@ impl Tracks {
         }
     }
 
-    /// Takes the delays that other tracks have measured for longer. A service that has just stopped
+    /// Adopts the delays that `others` have measured for longer. A service that has just stopped
     /// would otherwise seem to be one whose spans are always late.
     pub(super) fn adopt_delays(&mut self, others: &Tracks) {
-        for (target, all) in &mut self.by_target {
+        for (target, target_tracks) in &mut self.by_target {
             for other in others.by_target.get(target).into_iter().flatten() {
-                if let Some(own) = all.iter_mut().find(|own| own.slice == other.slice) {
+                if let Some(own) = target_tracks.iter_mut().find(|own| own.slice == other.slice) {
                     own.delay_ms = own.delay_ms.min(other.delay_ms);
                 }
             }
@@ -151,14 +158,14 @@ impl Tracks {
     /// Adds one step to each track that needs it, and that need not wait for it.
     pub(super) fn add_step(&mut self, start_ms: i64, present_ms: i64, gaps: &[Gap]) {
         let end_ms = start_ms + STEP_MS;
-        let gaps = Vec::from_iter(gaps.iter().filter(|gap| gap.overlaps(start_ms, end_ms)));
+        let gaps: Vec<_> = gaps.iter().filter(|gap| gap.overlaps(start_ms, end_ms)).collect();
         let lacks_spans = |slice: &&Slice| {
             gaps.iter().any(|gap| slice.region.as_ref().is_some_and(|region| gap.affects(region)))
         };
-        let incomplete = Vec::from_iter(self.slices.keys().filter(lacks_spans));
+        let incomplete: Vec<_> = self.slices.keys().filter(lacks_spans).collect();
         let mut requests = 0.0;
-        for (target, all) in &mut self.by_target {
-            for Sliced { slice, track, waiting, next_ms, delay_ms } in all {
+        for (target, target_tracks) in &mut self.by_target {
+            for Sliced { slice, track, waiting, next_ms, delay_ms } in target_tracks {
                 if start_ms < *next_ms || end_ms + *delay_ms > present_ms {
                     continue;
                 }
@@ -184,8 +191,8 @@ impl Tracks {
         is_wanted: impl Fn(&Candidate) -> bool,
     ) -> Vec<(Subject, Change)> {
         let mut found = Vec::new();
-        for (target, all) in &self.by_target {
-            for Sliced { slice, track, .. } in all {
+        for (target, target_tracks) in &self.by_target {
+            for Sliced { slice, track, .. } in target_tracks {
                 for candidate in &track.changes {
                     if candidate.change.is_open() && is_wanted(candidate) {
                         let subject = Subject { slice: slice.clone(), target: target.clone() };
@@ -197,14 +204,15 @@ impl Tracks {
         found
     }
 
-    /// The track of a change, and its index there.
+    /// Finds the track that has a change, and the index of the change in that track.
     pub(super) fn find(
         &mut self,
         subject: &Subject,
         change: &Change,
     ) -> Option<(&mut Track, usize)> {
-        let all = self.by_target.get_mut(&subject.target)?;
-        let track = &mut all.iter_mut().find(|sliced| sliced.slice == subject.slice)?.track;
+        let target_tracks = self.by_target.get_mut(&subject.target)?;
+        let track =
+            &mut target_tracks.iter_mut().find(|sliced| sliced.slice == subject.slice)?.track;
         let at = track.changes.iter().position(|known| {
             known.change.kind == change.kind && known.change.since_ms == change.since_ms
         })?;
@@ -220,8 +228,10 @@ impl Tracks {
     ) -> bool {
         // Regions and whole environments overlap, so each kind of slice has a sum of its own.
         let mut weights = [0.0; 2];
-        let all = self.by_target.get(target).into_iter().flatten();
-        for narrower in all.filter(|other| other.slice != *slice && slice.contains(&other.slice)) {
+        let target_tracks = self.by_target.get(target).into_iter().flatten();
+        for narrower in
+            target_tracks.filter(|other| other.slice != *slice && slice.contains(&other.slice))
+        {
             let alike = narrower.track.changes.iter().filter(|other| {
                 other.change.kind == change.kind
                     || (other.change.is_of_traffic() && change.is_of_traffic())
@@ -255,11 +265,12 @@ impl Tracks {
         let mut foreign = BTreeSet::new();
         let mut calls = Vec::new();
         // Services sort before calls.
-        for (target, all) in &self.by_target {
-            let own = all.iter().find(|sliced| sliced.slice == *slice);
+        for (target, target_tracks) in &self.by_target {
+            let own = target_tracks.iter().find(|sliced| sliced.slice == *slice);
             let is_foreign =
                 own.is_none() && (target.is_service() || foreign.contains(target.service()));
-            let wider = all.iter().filter(|sliced| is_foreign && sliced.slice.contains(slice));
+            let wider =
+                target_tracks.iter().filter(|sliced| is_foreign && sliced.slice.contains(slice));
             let Some(Sliced { track, .. }) = own.or(wider.max_by_key(|sliced| &sliced.slice))
             else {
                 continue;
@@ -267,7 +278,9 @@ impl Tracks {
             let totals = track.compare(since_ms, end_ms);
             match target.clone() {
                 Target::Service(service) => {
-                    foreign.extend(is_foreign.then(|| target.service()));
+                    if is_foreign {
+                        foreign.insert(target.service());
+                    }
                     services.insert(service, totals);
                 }
                 Target::Calls { caller, callee } => {
@@ -286,11 +299,11 @@ impl Tracks {
     pub(super) fn heap_bytes(&self) -> usize {
         /// About the size of a target or a slice with its names.
         const NAMES_BYTES: usize = 128;
-        let of_target = |all: &Vec<Sliced>| {
-            let tracks: usize = all.iter().map(|sliced| sliced.track.heap_bytes()).sum();
-            NAMES_BYTES + all.capacity() * size_of::<Sliced>() + tracks
+        let target_bytes = |target_tracks: &Vec<Sliced>| {
+            let tracks: usize = target_tracks.iter().map(|sliced| sliced.track.heap_bytes()).sum();
+            NAMES_BYTES + target_tracks.capacity() * size_of::<Sliced>() + tracks
         };
-        self.by_target.values().map(of_target).sum()
+        self.by_target.values().map(target_bytes).sum()
     }
 
     fn note_slice(&mut self, slice: &Slice, last_ms: i64) {
@@ -305,7 +318,8 @@ impl Tracks {
         }
     }
 
-    /// Whether there are slices of all environments, and of all regions.
+    /// Returns whether there are slices for all environments together, and for all regions
+    /// together.
     pub(super) fn kinds_of_slices(&self) -> (bool, bool) {
         (self.has_environments, self.has_regions)
     }

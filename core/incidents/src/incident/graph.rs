@@ -8,9 +8,10 @@ use tributary_query::Node;
 use crate::change::ChangeKind;
 use crate::totals::Compared;
 
+/// The call graph of a slice, with the totals of one period and of the time before it.
 pub(crate) struct Graph {
     pub(crate) services: BTreeMap<String, Compared>,
-    /// They are sorted by the caller's name.
+    /// All calls, sorted by the caller's name.
     calls: Vec<Call>,
     /// The indexes of the calls, sorted by the callee's name.
     by_callee: Vec<usize>,
@@ -26,15 +27,16 @@ pub(crate) struct Call {
 }
 
 impl Graph {
-    /// The flag of a call says that its callee is an address which may still get a name.
+    /// Builds the graph. The flag of a call is true if its callee is a new address that may still
+    /// get a name.
     pub(crate) fn new(services: BTreeMap<String, Compared>, calls: Vec<(Call, bool)>) -> Self {
         let (new, mut calls): (Vec<_>, Vec<_>) = calls.into_iter().partition(|(_, is_new)| *is_new);
         calls.sort_by(|a, b| a.0.caller.name.cmp(&b.0.caller.name));
         let calls = calls.into_iter().map(|(call, _)| call).collect();
         let mut graph =
             Graph { services, calls, by_callee: Vec::new(), added_by_calls: BTreeMap::new() };
-        let unnamed = new.into_iter().filter_map(|(call, _)| graph.add_to_likely_callee(call));
-        let unnamed = Vec::from_iter(unnamed);
+        let unnamed: Vec<_> =
+            new.into_iter().filter_map(|(call, _)| graph.add_to_likely_callee(call)).collect();
         graph.calls.extend(unnamed);
         graph.calls.sort_by(|a, b| a.caller.name.cmp(&b.caller.name));
         graph.by_callee = (0..graph.calls.len()).collect();
@@ -48,7 +50,9 @@ impl Graph {
     }
 
     pub(super) fn added_by_calls_to(&self, callee: &str, kind: ChangeKind) -> f64 {
-        self.added_by_calls.get(callee).map_or(0.0, |of| of[usize::from(kind != ChangeKind::Slow)])
+        self.added_by_calls
+            .get(callee)
+            .map_or(0.0, |added| added[usize::from(kind != ChangeKind::Slow)])
     }
 
     pub(crate) fn calls_to(&self, callee: &str) -> impl Iterator<Item = &Call> + use<'_> {
@@ -72,8 +76,9 @@ impl Graph {
         start..self.calls.partition_point(|call| *call.caller.name <= *caller)
     }
 
-    /// The pods of a new version get their names only within minutes. Until then, their calls count
-    /// for the service that the caller calls that much less. Returns the call if there is none.
+    /// Adds calls to a new address to those to the service that the caller calls that much less.
+    /// Returns the call if there is no such service. This is needed because the pods of a new
+    /// version get their names only within minutes.
     fn add_to_likely_callee(&mut self, new: Call) -> Option<Call> {
         let caller = self.compare(&new.caller.name);
         let range = self.range_of(&new.caller.name);
@@ -95,7 +100,7 @@ impl Call {
     }
 }
 
-/// The added milliseconds or failures.
+/// The added milliseconds for `Slow`, and the added failures for all other kinds.
 pub(super) fn added(totals: Compared, kind: ChangeKind) -> f64 {
     if kind == ChangeKind::Slow { totals.added_ms() } else { totals.added_failures() }
 }

@@ -17,23 +17,26 @@ const REOPENED_WITHIN_MS: i64 = 5 * 60_000;
 /// An incident is **widespread** if so many services are roots of changes that began together.
 /// Fewer can be faults that have only their time in common.
 const MANY_ROOTS: usize = 10;
-/// These suffice if they have nearly all requests themselves.
+/// The number of roots that make an incident widespread if they have nearly all requests of their
+/// slice themselves.
 const SEVERAL_ROOTS: usize = 5;
 const NEARLY_ALL: f64 = 0.9;
-/// These suffice in one of several regions, if they affect half of its requests, and are no roots
-/// in the other regions.
+/// The number of roots that make an incident widespread in one of several regions, if they affect
+/// half of its requests and are no roots in the other regions.
 const FEW_ROOTS: usize = 3;
-/// Services with few requests belong to it even if their change seems to begin this much later.
+/// The time after the start of a widespread incident within which further changes join it. The
+/// change of a service with few requests may seem to begin this much later.
 const SPREADING_MS: i64 = 15 * 60_000;
 /// The times of an incident are those of the symptoms with at least this share of the largest
 /// impact. The others have too few requests for exact times.
 const MAJOR_SHARE: f64 = 0.25;
-/// A record has at most so many symptoms, names of services, calls and regions.
+/// The largest number of symptoms in one record.
 pub(crate) const MAX_KEPT_SYMPTOMS: usize = 100;
 const MAX_SERVICES: usize = 1000;
 const MAX_CALLS: usize = 200;
 const MAX_REGIONS: usize = 200;
 
+/// The symptoms that make up one incident.
 pub(crate) struct Group<'a> {
     /// The symptoms with their indexes, the earliest first.
     members: Vec<(usize, &'a Symptom)>,
@@ -43,21 +46,21 @@ pub(crate) struct Group<'a> {
     slice_names: SliceNames,
 }
 
-/// The group with the largest impact comes first.
+/// Groups symptoms into incidents. The group with the largest impact comes first.
 pub(crate) fn groups(symptoms: &[Symptom], slice_names: SliceNames) -> Vec<Group<'_>> {
-    let mut sorted = Vec::from_iter(symptoms.iter().enumerate());
+    let mut sorted: Vec<_> = symptoms.iter().enumerate().collect();
     sorted.sort_by_key(|(_, symptom)| symptom.change.since_ms);
     let mut by_root = BTreeMap::<(&str, bool), Vec<Group<'_>>>::new();
     for member @ (_, symptom) in sorted {
-        let of_root = by_root.entry((symptom.root.name(), symptom.is_drift)).or_default();
-        match of_root.iter_mut().rfind(|group| group.is_continued_by(symptom)) {
+        let root_groups = by_root.entry((symptom.root.name(), symptom.is_drift)).or_default();
+        match root_groups.iter_mut().rfind(|group| group.is_continued_by(symptom)) {
             Some(group) => group.add(member),
-            None => of_root.push(Group::new(member, slice_names)),
+            None => root_groups.push(Group::new(member, slice_names)),
         }
     }
-    let mut all = join_widespread(by_root.into_values().flatten().collect());
-    all.sort_by_cached_key(|group| Reverse(group.impact().weight() as u64));
-    all
+    let mut joined = join_widespread(by_root.into_values().flatten().collect());
+    joined.sort_by_cached_key(|group| Reverse(group.impact().weight() as u64));
+    joined
 }
 
 fn join_widespread(mut groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
@@ -79,7 +82,9 @@ fn join_widespread(mut groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
                 groups.extract_if(.., |group| within(SPREADING_MS)(group) && is_inside(group));
             for group in later {
                 first.is_widespread = true;
-                group.members.into_iter().for_each(|member| first.add(member));
+                for member in group.members {
+                    first.add(member);
+                }
             }
         }
         joined.push(first);
@@ -87,28 +92,47 @@ fn join_widespread(mut groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
     joined
 }
 
-/// The slices in which enough of these groups have their roots in services.
+/// What the symptoms of some groups have in one slice.
+#[derive(Default)]
+struct SliceSymptoms<'a> {
+    /// The names of the services that are roots.
+    roots: BTreeSet<&'a str>,
+    /// The share of the slice's requests that each affected target usually has.
+    shares: BTreeMap<&'a Target, f64>,
+    /// Whether the slice is one of several regions.
+    is_region: bool,
+}
+
+/// The slices in which enough of `groups` have their roots in services to make a widespread
+/// incident.
 fn widespread_slices<'a: 'b, 'b>(groups: impl Iterator<Item = &'b Group<'a>>) -> Vec<Slice> {
-    let mut slices = BTreeMap::<&Slice, (BTreeSet<&str>, BTreeMap<&Target, f64>, bool)>::new();
+    let mut slices = BTreeMap::<&Slice, SliceSymptoms<'_>>::new();
     for group in groups {
-        for symptom in group.symptoms().filter(|of| of.root.target.is_service() && !of.is_drift) {
-            let (roots, shares, is_region) = slices.entry(&symptom.subject.slice).or_default();
-            roots.insert(symptom.root.name());
-            shares.insert(&symptom.subject.target, symptom.share_of_slice);
-            *is_region = group.slice_names.has_regions && symptom.subject.slice.region.is_some();
+        for symptom in group.symptoms() {
+            if !symptom.root.target.is_service() || symptom.is_drift {
+                continue;
+            }
+            let found = slices.entry(&symptom.subject.slice).or_default();
+            found.roots.insert(symptom.root.name());
+            found.shares.insert(&symptom.subject.target, symptom.share_of_slice);
+            found.is_region =
+                group.slice_names.has_regions && symptom.subject.slice.region.is_some();
         }
     }
     let is_only_in = |slice: &Slice, root: &str| {
-        let mut others = slices
+        slices
             .iter()
-            .filter(|(other, (.., is_region))| *is_region && other.region != slice.region);
-        others.all(|(_, (roots, ..))| !roots.contains(root))
+            .filter(|(other, found)| found.is_region && other.region != slice.region)
+            .all(|(_, found)| !found.roots.contains(root))
     };
-    let widespread = slices.iter().filter(|(slice, (roots, shares, is_region))| {
+    let widespread = slices.iter().filter(|(slice, SliceSymptoms { roots, shares, is_region })| {
         let own = roots.iter().filter(|root| is_only_in(slice, root));
-        let of_roots = shares.iter().filter(|(target, _)| roots.contains(target.service()));
+        let root_shares = shares
+            .iter()
+            .filter(|(target, _)| roots.contains(target.service()))
+            .map(|(_, share)| share);
         roots.len() >= MANY_ROOTS
-            || (roots.len() >= SEVERAL_ROOTS && of_roots.map(|of| of.1).sum::<f64>() >= NEARLY_ALL)
+            || (roots.len() >= SEVERAL_ROOTS && root_shares.sum::<f64>() >= NEARLY_ALL)
             || (*is_region && shares.values().sum::<f64>() >= 0.5 && own.count() >= FEW_ROOTS)
     });
     widespread.map(|(slice, _)| (*slice).clone()).collect()
@@ -119,28 +143,31 @@ impl<'a> Group<'a> {
         self.members.iter().map(|(at, _)| *at)
     }
 
-    /// Whether no change that is found after a time can belong to it.
+    /// Whether the group is closed for good: no change that is found after `time_ms` can join it.
     pub(crate) fn is_final(&self, time_ms: i64) -> bool {
         !self.is_open() && self.last_ms + REOPENED_WITHIN_MS + SPREADING_MS < time_ms
     }
 
-    /// The indexes of the symptoms whose sentences describe it: the first root, and its latency too
-    /// if it fails.
+    /// The indexes of the symptoms whose sentences describe the incident: that of the first root,
+    /// and if that root fails, also that of its latency.
     pub(crate) fn described(&self) -> Vec<usize> {
-        Vec::from_iter(self.described_members().map(|(at, _)| at))
+        self.described_members().map(|(at, _)| at).collect()
     }
 
     /// The record of the incident, without an id.
     pub(crate) fn draft(&self) -> Record {
-        let mut symptoms = Vec::from_iter(self.symptoms());
+        let mut symptoms: Vec<_> = self.symptoms().collect();
         symptoms.sort_by(|a, b| b.impact().weight().total_cmp(&a.impact().weight()));
-        let described = Vec::from_iter(self.described_members().map(|(_, symptom)| symptom));
+        let described: Vec<_> = self.described_members().map(|(_, symptom)| symptom).collect();
         let main = described.first().unwrap_or(&symptoms[0]);
         let mut largest = BTreeMap::new();
-        let major = Vec::from_iter(symptoms.iter().filter(|symptom| {
-            let weight = symptom.impact().weight();
-            weight >= MAJOR_SHARE * *largest.entry(symptom.change.kind).or_insert(weight)
-        }));
+        let major: Vec<_> = symptoms
+            .iter()
+            .filter(|symptom| {
+                let weight = symptom.impact().weight();
+                weight >= MAJOR_SHARE * *largest.entry(symptom.change.kind).or_insert(weight)
+            })
+            .collect();
         let last_ms = major.iter().map(|symptom| symptom.change.last_ms).max();
         let state = if self.is_open() {
             IncidentState::Ongoing
@@ -162,7 +189,7 @@ impl<'a> Group<'a> {
             is_widespread: self.is_widespread,
             state,
             since: major.iter().map(|symptom| symptom.change.since_ms).min().unwrap_or_default(),
-            until: last_ms.filter(|_| state != IncidentState::Ongoing),
+            until: if state == IncidentState::Ongoing { None } else { last_ms },
             found_at: symptoms.iter().map(|symptom| symptom.found_ms).min().unwrap_or_default(),
             environment: self.environment.map(Into::into),
             regions: distinct(regions, MAX_REGIONS),
@@ -177,13 +204,13 @@ impl<'a> Group<'a> {
         };
         if self.is_widespread {
             incident.root_kind = PeerKind::Service;
-            incident.root = match Vec::from_iter(&incident.regions)[..] {
+            incident.root = match incident.regions.iter().collect::<Vec<_>>()[..] {
                 [region] if self.slice_names.has_regions && !region.is_empty() => region.clone(),
                 _ => "many services".into(),
             };
         }
         incident.text = self.text(&incident, &described);
-        // Those that describe it have to be among the kept ones.
+        // The symptoms that describe the incident have to be among the kept ones.
         symptoms
             .sort_by_key(|symptom| !described.iter().any(|other| std::ptr::eq(*other, *symptom)));
         let kept = symptoms.into_iter().take(MAX_KEPT_SYMPTOMS);
@@ -222,7 +249,8 @@ impl<'a> Group<'a> {
         self.symptoms().any(|symptom| symptom.change.is_open())
     }
 
-    /// A service that stops after it was slow has a second incident, with its own start.
+    /// Whether a symptom with the same root belongs to this incident. A service that stops after it
+    /// was slow has a second incident, with its own start.
     fn is_continued_by(&self, symptom: &Symptom) -> bool {
         let since_ms = symptom.change.since_ms;
         let overlaps = since_ms + STEP_MS < self.last_ms || symptom.change.last_ms <= self.last_ms;
@@ -236,19 +264,19 @@ impl<'a> Group<'a> {
     }
 
     fn described_members(&self) -> impl Iterator<Item = (usize, &'a Symptom)> {
-        let mut all = self.members.clone();
-        all.retain(|(_, symptom)| !symptom.sentence.is_empty());
+        let mut members = self.members.clone();
+        members.retain(|(_, symptom)| !symptom.sentence.is_empty());
         let since_ms = self.first().change.since_ms;
-        all.sort_by_cached_key(|(_, symptom)| {
+        members.sort_by_cached_key(|(_, symptom)| {
             let rank = (!self.is_widespread).then(|| symptom.root.rank());
             let is_later = symptom.change.since_ms > since_ms + TOGETHER_MS;
             let is_indirect = symptom.subject.target != symptom.root.target;
             (rank, is_later, is_indirect, Reverse(symptom.impact().weight() as u64))
         });
-        let first = all.first().copied();
+        let first = members.first().copied();
         let failing =
             first.map(|(_, first)| &first.root).filter(|root| root.kind == ChangeKind::Failures);
-        let slow = all.into_iter().find(|(_, Symptom { root, .. })| {
+        let slow = members.into_iter().find(|(_, Symptom { root, .. })| {
             failing.is_some_and(|failing| failing.target == root.target)
                 && root.kind == ChangeKind::Slow
         });
@@ -268,8 +296,8 @@ impl<'a> Group<'a> {
         sums.into_iter().map(|(target, sums)| (target, largest(sums))).collect()
     }
 
-    /// One failure passes through several services, and counts once: the impact is that of all
-    /// calls to the root, or of the service that is hit hardest.
+    /// The impact of the incident: that of all calls to the root, or of the service that is hit
+    /// hardest. So a failure that passes through several services counts once.
     fn impact(&self) -> Impact {
         let root = self.first().root.name();
         let mut at_root = Impact::default();
@@ -289,8 +317,8 @@ impl<'a> Group<'a> {
 
     fn text(&self, incident: &Incident, described: &[&Symptom]) -> String {
         let Incident { service, root, regions, services, since, .. } = incident;
-        let mut sentences =
-            Vec::from_iter(described.iter().map(|symptom| symptom.sentence.clone()));
+        let mut sentences: Vec<_> =
+            described.iter().map(|symptom| symptom.sentence.clone()).collect();
         let mut text = format!("{service}: ");
         if self.is_widespread {
             let what = match incident.kind {
@@ -309,12 +337,15 @@ impl<'a> Group<'a> {
             sentences.extend(
                 [ChangeKind::Failures, ChangeKind::Slow].map(|kind| self.spread(incident, kind)),
             );
-            sentences
-                .extend(self.symptoms().map(|of| of.retries.clone()).find(|text| !text.is_empty()));
+            sentences.extend(
+                self.symptoms()
+                    .map(|symptom| symptom.retries.clone())
+                    .find(|text| !text.is_empty()),
+            );
             let named = described.first().and_then(|symptom| symptom.subject.slice.region.as_ref());
             let others =
                 regions.iter().filter(|region| Some(*region) != named && !region.is_empty());
-            let others = Vec::from_iter(others.map(String::as_str));
+            let others: Vec<_> = others.map(String::as_str).collect();
             if self.slice_names.has_regions && named.is_some() && !others.is_empty() {
                 sentences.push(format!("It also affects {}.", text::list(&others, "regions")));
             }
@@ -328,11 +359,11 @@ impl<'a> Group<'a> {
 
     /// A sentence about the other services that have this kind of change. It may be empty.
     fn spread(&self, incident: &Incident, kind: ChangeKind) -> String {
-        let mut others = Vec::from_iter(self.symptoms().filter(|symptom| {
+        let mut others: Vec<_> = self.symptoms().filter(|symptom| {
             let is_other =
                 matches!(&symptom.subject.target, Target::Service(name) if *name != incident.root);
             is_other && symptom.change.kind == kind && !symptom.sentence.is_empty()
-        }));
+        }).collect();
         let is_first = |symptom: &&Symptom| symptom.subject.target.service() == incident.service;
         if !others.iter().all(is_first) {
             others.retain(|symptom| !is_first(symptom));
@@ -342,15 +373,15 @@ impl<'a> Group<'a> {
         if whole == 0.0 {
             return String::new();
         }
-        let names =
-            BTreeSet::from_iter(others.iter().map(|symptom| symptom.subject.target.service()));
-        let names = text::list(&Vec::from_iter(names), "services");
+        let names: BTreeSet<_> =
+            others.iter().map(|symptom| symptom.subject.target.service()).collect();
+        let names = text::list(&names.into_iter().collect::<Vec<_>>(), "services");
         let what = if kind == ChangeKind::Slow { "latency" } else { "failures" };
         format!("It accounts for {} of the added {what} of {names}.", percent(part / whole))
     }
 }
 
-/// The first items that differ.
+/// Collects the first `limit` distinct items.
 fn distinct<T: Ord>(items: impl Iterator<Item = T>, limit: usize) -> BTreeSet<T> {
     let mut found = BTreeSet::new();
     for item in items {

@@ -12,10 +12,12 @@ use crate::change::{ChangeKind, Impact};
 use crate::reader::Period;
 use crate::subject::{ENVIRONMENTS, REGION, Slice, Target};
 
+/// An incident as it is stored, with the symptoms from which an examiner can resume it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
     pub incident: Incident,
-    /// The labels of its alert, which never change. They are empty until it has been sent.
+    /// The labels of the incident's alert, which never change. They are empty until the alert has
+    /// been sent.
     pub alert_labels: Labels,
     pub(crate) symptoms: Vec<Symptom>,
 }
@@ -119,13 +121,14 @@ impl Record {
         self.incident.since < end_ms && self.incident.until.is_none_or(|until| until > start_ms)
     }
 
-    /// Whether a node is its root, is affected by it, or passes it on.
+    /// Whether a node is the incident's root, is affected by it, or passes it on.
     pub fn involves(&self, node: &str) -> bool {
         let Incident { root, services, calls, .. } = &self.incident;
         root == node || services.contains(node) || calls.iter().flatten().any(|name| name == node)
     }
 
-    /// Whether the matchers on environments and regions select it. Others are ignored.
+    /// Whether the matchers on environments and regions select one of the incident's symptoms.
+    /// Matchers on other labels are ignored.
     pub fn is_selected(&self, matchers: &[Matcher]) -> bool {
         self.symptoms.iter().any(|symptom| selects(matchers, &symptom.subject.slice))
     }
@@ -136,12 +139,12 @@ impl Record {
         other.is_ongoing().cmp(&self.is_ongoing()).then(weight(other).total_cmp(&weight(self)))
     }
 
-    /// The weight of its impact on a service.
+    /// The weight of the incident's largest impact on a service, or 0 if it has none.
     pub(crate) fn weight_in(&self, service: &str) -> f64 {
         self.largest_symptom_of(service).map_or(0.0, |symptom| symptom.impact().weight())
     }
 
-    /// The incident as the answer to a question about one service. A widespread one then begins
+    /// The incident as it is shown for one service. The text of a widespread incident then begins
     /// with the root of that service's change.
     pub(crate) fn for_service(&self, service: &str) -> Incident {
         let mut incident = self.incident.clone();
@@ -160,14 +163,16 @@ impl Record {
     }
 
     fn largest_symptom_of(&self, service: &str) -> Option<&Symptom> {
-        let own = self.symptoms.iter().filter(|of| of.subject.target.service() == service);
+        let own =
+            self.symptoms.iter().filter(|symptom| symptom.subject.target.service() == service);
         own.max_by(|a, b| a.impact().weight().total_cmp(&b.impact().weight()))
     }
 
-    /// Its changes in the selected environments and regions, the largest first.
+    /// The incident's changes in the selected environments and regions, the largest first.
     pub fn changes(&self, matchers: &[Matcher]) -> Vec<ChangeSummary> {
-        let selected = self.symptoms.iter().filter(|of| selects(matchers, &of.subject.slice));
-        let mut changes = Vec::from_iter(selected.map(|symptom| self.summary(symptom)));
+        let selected =
+            self.symptoms.iter().filter(|symptom| selects(matchers, &symptom.subject.slice));
+        let mut changes: Vec<_> = selected.map(|symptom| self.summary(symptom)).collect();
         changes.sort_by(|a, b| b.impact.weight().total_cmp(&a.impact.weight()));
         changes
     }

@@ -4,7 +4,7 @@ use tributary_model::PeerKind;
 use tributary_query::Node;
 
 use super::graph::{Call, Graph};
-use super::symptom::Root;
+use super::root::Root;
 use super::tracer::{Origin, are_retries};
 use crate::causes::{Cause, NEARLY_ALL, Question};
 use crate::change::ChangeKind::{Failures, Slow, Stopped, Traffic};
@@ -21,6 +21,7 @@ pub(crate) struct SliceNames {
     pub(crate) has_regions: bool,
 }
 
+/// The facts from which the sentence about the root of an incident is written.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Description {
     root: Root,
@@ -39,13 +40,14 @@ impl SliceNames {
         let names = [(self.has_environments, environment), (self.has_regions, region)];
         let names =
             names.into_iter().filter_map(|(is_needed, name)| name.as_deref().filter(|_| is_needed));
-        let names = Vec::from_iter(names.filter(|name| !name.is_empty()));
+        let names: Vec<_> = names.filter(|name| !name.is_empty()).collect();
         if names.is_empty() { String::new() } else { format!(" in {}", names.join(", ")) }
     }
 }
 
 impl Description {
-    /// The change is that of a symptom. The root's own may be too small to be found.
+    /// Describes a root in the period of `change`, which is the change of a symptom. The root's own
+    /// change may be too small to be found.
     pub(super) fn new(
         graph: &Graph,
         origin: Origin<'_>,
@@ -103,11 +105,11 @@ impl Description {
                 let outcome = outcome
                     .map_or(String::new(), |outcome| format!(", with {}", text::labels([outcome])));
                 let [share, before] = [now, usual].map(|totals| percent(totals.failed_share()));
-                let [failed, all] = [now.failures, now.requests].map(count);
+                let [failed, total] = [now.failures, now.requests].map(count);
                 let noun = if self.root.target.is_service() { "requests" } else { "calls" };
                 let rest = self.location() + &labels;
                 format!(
-                    "Error rate{subject} rose from {before} to {share} ({failed} of {all} {noun}) at {at}{outcome}{rest}"
+                    "Error rate{subject} rose from {before} to {share} ({failed} of {total} {noun}) at {at}{outcome}{rest}"
                 )
             }
             (Target::Service(_), Traffic) => {
@@ -128,7 +130,7 @@ impl Description {
                 );
                 if caller.is_slower() {
                     let [before, after] =
-                        [caller.usual, caller.now].map(|of| duration(of.mean_ms()));
+                        [caller.usual, caller.now].map(|totals| duration(totals.mean_ms()));
                     text += &format!(" Its mean latency rose from {before} to {after}.");
                 }
                 text
@@ -136,7 +138,7 @@ impl Description {
         }
     }
 
-    /// Where the time is lost or the failures arise. It ends the first sentence.
+    /// The end of the first sentence, which says where the time is lost or the failures arise.
     fn location(&self) -> String {
         let Some(Compared { now, usual }) = self.requests else {
             let is_own_time = self.root.target.is_service() && self.root.kind == Slow;
@@ -155,7 +157,7 @@ impl Description {
     }
 }
 
-/// `totals` are those of the root in the latest hour.
+/// Writes the sentence about a drift. The totals are those of the root in the latest hour.
 pub(super) fn drift(
     root: &Root,
     place: &str,
@@ -175,16 +177,18 @@ pub(super) fn drift(
 
 pub(super) fn retries(graph: &Graph, call: &Call) -> Option<String> {
     let caller = graph.compare(&call.caller.name);
-    let per_request =
-        per_request(call.totals, caller).filter(|_| are_retries(call.totals, caller))?;
+    if !are_retries(call.totals, caller) {
+        return None;
+    }
+    let per_request = per_request(call.totals, caller)?;
     let callee = name(&call.callee);
     Some(format!("{} retries its calls to {callee}: it makes {per_request}.", call.caller.name))
 }
 
 /// A sentence about the likeliest roots with their shares, if there are several.
 pub(super) fn candidates<'a>(roots: impl Iterator<Item = (&'a str, f64)>) -> Option<String> {
-    let named = Vec::from_iter(roots.map(|(name, share)| format!("{name} ({})", percent(share))));
-    let list = text::list(&Vec::from_iter(named.iter().map(String::as_str)), "roots");
+    let named: Vec<_> = roots.map(|(name, share)| format!("{name} ({})", percent(share))).collect();
+    let list = text::list(&named.iter().map(String::as_str).collect::<Vec<_>>(), "roots");
     (named.len() > 1).then(|| format!(" The evidence is close: the candidates are {list}."))
 }
 

@@ -1,9 +1,9 @@
 //! A change that is part of an incident, with one of its roots.
 
 use tributary_model::PeerKind;
-use tributary_query::Node;
 
 use super::graph::{Call, Graph};
+use super::root::Root;
 use super::sentence::{self, Description, SliceNames};
 use super::tracer::{Finding, Origin, Tracer};
 use crate::change::{Change, ChangeKind, Impact, misses_many_requests};
@@ -18,12 +18,13 @@ const LEAST_ADDED_LATENCY: f64 = 0.2;
 /// `NOTICED_MS`. The caller's mean may be that of other routes, which wait for a model.
 const FAR_SLOWER: f64 = 10.0;
 const NOTICED_MS: f64 = 100.0;
-/// Roots are named as candidates if they have this much of the largest one's share.
+/// A root is named as a candidate if it has at least this fraction of the largest root's share.
 const CLOSE: f64 = 0.5;
 const MAX_CANDIDATES: usize = 3;
 /// The share that a further root of a change needs.
 const SECOND_SHARE: f64 = 0.3;
-/// A change is a side effect of one next to it that has this many times its impact.
+/// A change counts as a side effect of a neighbouring service's change if that has at least this
+/// many times its impact.
 const SIDE_EFFECT_FACTOR: f64 = 5.0;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -40,23 +41,17 @@ pub(crate) struct Symptom {
     pub(crate) share_of_slice: f64,
     /// The end of the step in which it was found.
     pub(crate) found_ms: i64,
-    /// What has happened at the root. It is empty for a side effect.
+    /// The sentence that says what has happened at the root. It is empty for a side effect.
     pub(crate) sentence: String,
     /// A sentence about a caller that retries on the way to the root, if there is one.
     pub(crate) retries: String,
-    /// The fields from here on are not stored. This is the end of the period that was traced.
+    /// The end of the period that was last traced. This field and the following ones are not
+    /// stored.
     pub(crate) traced_ms: i64,
-    /// It stays until the labels at the root have been searched.
+    /// The facts behind `sentence`, kept until the labels at the root have been searched.
     pub(crate) description: Option<Box<Description>>,
-    /// Whether an earlier examiner has found it.
+    /// Whether the symptom was found by an earlier examiner, and taken over from its record.
     pub(crate) is_resumed: bool,
-}
-
-/// Where a change arises. For calls with `Traffic`, the caller makes more of them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Root {
-    pub(crate) target: Target,
-    pub(crate) kind: ChangeKind,
 }
 
 /// Makes the symptoms of changes that have the graph's period.
@@ -68,11 +63,12 @@ pub(crate) struct Tracing<'a> {
 }
 
 impl Symptom {
-    /// `totals` are those of the root in the latest hour.
+    /// Makes the symptom of a drift. `totals` are those of the root in the latest hour.
     pub(crate) fn from_drift(
         subject: Subject,
         change: Change,
-        (root, totals): (Root, Compared),
+        root: Root,
+        totals: Compared,
         path: Vec<[String; 2]>,
         slice_names: SliceNames,
     ) -> Self {
@@ -118,10 +114,11 @@ impl Symptom {
         self.change.impact().map(|whole| self.share * whole)
     }
 
-    /// Its change, and that of the callee if it leads there. Calls have no past if the callee had
-    /// other addresses then.
+    /// The symptom's subject and change, followed by those of the callee if the root lies beyond
+    /// the call. The test for habits needs both: calls have no past if the callee had other
+    /// addresses then.
     pub(crate) fn with_callee(&self, graph: &Graph) -> Vec<(Subject, Change)> {
-        let mut all = vec![(self.subject.clone(), self.change.clone())];
+        let mut changes = vec![(self.subject.clone(), self.change.clone())];
         if let Target::Calls { callee, .. } = &self.subject.target
             && self.root.target != self.subject.target
             && let Some(totals) = graph.services.get(&callee.name)
@@ -129,49 +126,15 @@ impl Symptom {
             let Change { kind, since_ms, last_ms, .. } = self.change;
             let target = Target::Service(callee.name.clone());
             let subject = Subject { slice: self.subject.slice.clone(), target };
-            all.push((subject, Change::new(kind, since_ms, last_ms, *totals)));
+            changes.push((subject, Change::new(kind, since_ms, last_ms, *totals)));
         }
-        all
-    }
-}
-
-impl Root {
-    /// The service, database, queue, model or host that is at fault.
-    pub(crate) fn name(&self) -> &str {
-        self.node().map_or(self.target.service(), |node| &node.name)
-    }
-
-    pub(crate) fn node_kind(&self) -> PeerKind {
-        self.node().map_or(PeerKind::Service, |node| node.kind)
-    }
-
-    /// The service in which the change arises, or at whose calls.
-    pub(crate) fn service(&self) -> &str {
-        if self.node_kind() == PeerKind::Service { self.name() } else { self.target.service() }
-    }
-
-    /// The lowest rank describes an incident best. A node's own spans say more than what its
-    /// callers see.
-    pub(crate) fn rank(&self) -> (u8, ChangeKind) {
-        match (&self.target, self.kind) {
-            (Target::Calls { .. }, ChangeKind::Traffic) => (0, self.kind),
-            (Target::Service(_), ChangeKind::Traffic) => (3, self.kind),
-            (Target::Service(_), _) => (1, self.kind),
-            (Target::Calls { .. }, _) => (2, self.kind),
-        }
-    }
-
-    fn node(&self) -> Option<&Node> {
-        match &self.target {
-            Target::Service(_) => None,
-            Target::Calls { caller, .. } if self.kind == ChangeKind::Traffic => Some(caller),
-            Target::Calls { callee, .. } => Some(callee),
-        }
+        changes
     }
 }
 
 impl Tracing<'_> {
-    /// One symptom for each root, the largest first. There are none for calls that do not matter.
+    /// Traces a change, and returns one symptom for each root, the largest first. There are none
+    /// for calls that do not matter.
     pub(crate) fn symptoms(&self, subject: &Subject, change: &Change) -> Vec<Symptom> {
         let graph = self.graph;
         let mut tracer = Tracer::new(graph);
@@ -181,8 +144,9 @@ impl Tracing<'_> {
                 let Some((service, own)) = graph.services.get_key_value(service) else {
                     return Vec::new();
                 };
-                let all: f64 = graph.services.values().map(|other| other.usual.per_second()).sum();
-                share_of_slice = own.usual.per_second() / all.max(f64::MIN_POSITIVE);
+                let slice_rate: f64 =
+                    graph.services.values().map(|other| other.usual.per_second()).sum();
+                share_of_slice = own.usual.per_second() / slice_rate.max(f64::MIN_POSITIVE);
                 tracer.service(service, change.kind)
             }
             Target::Calls { caller, callee } => {
@@ -197,11 +161,17 @@ impl Tracing<'_> {
             found.retain(|finding| !self.may_be_a_pause(finding.origin));
         }
         let Some(largest) = found.first().map(|finding| finding.share) else { return Vec::new() };
-        let close = found.iter().take(MAX_CANDIDATES).filter(|of| of.share >= CLOSE * largest);
-        let candidates = sentence::candidates(close.map(|of| (of.origin.name(), of.share)));
+        let close =
+            found.iter().take(MAX_CANDIDATES).filter(|finding| finding.share >= CLOSE * largest);
+        let candidates =
+            sentence::candidates(close.map(|finding| (finding.origin.name(), finding.share)));
         // A second fault is an incident only if its own evidence suffices.
         let others = found.split_off(1).into_iter();
-        found.extend(others.filter(|of| of.share >= SECOND_SHARE && tracer.is_evident(of.origin)));
+        found.extend(
+            others.filter(|finding| {
+                finding.share >= SECOND_SHARE && tracer.is_evident(finding.origin)
+            }),
+        );
         let candidates = candidates.filter(|_| found.len() == 1).unwrap_or_default();
         let symptom = |finding| Symptom {
             share_of_slice,
@@ -244,7 +214,8 @@ impl Tracing<'_> {
         }
     }
 
-    /// If each request of a caller makes ten calls, a short pause there looks like an outage below.
+    /// Whether a root is a fall in traffic that is too small to be more than a pause. If each
+    /// request of a caller makes ten calls, a short pause there looks like an outage below.
     fn may_be_a_pause(&self, origin: Origin<'_>) -> bool {
         let Origin::Service(service, ChangeKind::Stopped | ChangeKind::Traffic) = origin else {
             return false;
@@ -252,8 +223,8 @@ impl Tracing<'_> {
         !misses_many_requests(self.graph.compare(service))
     }
 
-    /// Calls that fail matter even if their caller copes. Those of a queue are the requests of its
-    /// consumer.
+    /// Whether a change of calls is worth reporting. Calls that fail matter even if their caller
+    /// copes. Calls from a queue never do, since they are the requests of its consumer.
     fn matters(&self, call: &Call, change: &Change) -> bool {
         let caller = self.graph.compare(&call.caller.name);
         let calls = change.totals;
@@ -265,8 +236,10 @@ impl Tracing<'_> {
             && (change.kind != ChangeKind::Slow || adds_latency || is_far_slower)
     }
 
-    /// A service that takes all CPU time of a machine also delays its neighbours a little. But
-    /// it is no root for those who do not wait for it, so it has to be a callee, or the only caller.
+    /// Gives a symptom the root of a much larger neighbouring change, if it is a side effect of
+    /// that. A service that takes all CPU time of a machine also delays its neighbours a little.
+    /// But it is no root for those who do not wait for it, so it has to be a callee, or the only
+    /// caller.
     fn unless_side_effect(&self, mut symptom: Symptom) -> Symptom {
         let least_weight = SIDE_EFFECT_FACTOR * symptom.impact().weight();
         let larger = self.others.iter().filter(|other| {

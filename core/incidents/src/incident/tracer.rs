@@ -24,7 +24,7 @@ const FOLLOWED_SHARE: f64 = 0.3;
 const MOST: f64 = 0.5;
 /// The factor from which on there are more requests, or more calls for each request.
 const MORE: f64 = 1.5;
-/// The requests that a caller has to miss, so that it counts as stopped.
+/// The number of usual requests that a service without any has to miss to count as stopped.
 const LEAST_MISSED: f64 = 5.0;
 /// The number of nodes that one change is followed through, which also limits the depth of the
 /// recursion.
@@ -53,8 +53,8 @@ pub(super) struct Finding<'a> {
 
 pub(super) struct Tracer<'a> {
     graph: &'a Graph,
-    /// The findings for each node that was visited. They are empty while it is being traced, so a
-    /// cycle of calls ends.
+    /// The findings for each node that was visited. They are empty while the node is being traced,
+    /// so that a cycle of calls ends.
     visited: BTreeMap<(&'a str, ChangeKind), Vec<Finding<'a>>>,
 }
 
@@ -88,7 +88,7 @@ impl<'a> Tracer<'a> {
         self.once(service, kind, |tracer| tracer.in_service(service, kind))
     }
 
-    /// Traces a node unless that was done before.
+    /// Returns the findings for a node, and calls `trace` only at the node's first visit.
     fn once(
         &mut self,
         node: &'a str,
@@ -116,13 +116,13 @@ impl<'a> Tracer<'a> {
         };
         // A request that waits too long for a call may fail although the call does not.
         if kind == Failures && rest > MOST && self.has_change(service, Slow) {
-            let (of_slow_calls, own_share) = self.in_dependencies(service, Slow, own);
-            found.extend(scaled(rest, of_slow_calls));
+            let (slow_call_findings, own_share) = self.in_dependencies(service, Slow, own);
+            found.extend(scaled(rest, slow_call_findings));
             rest *= own_share;
         }
         if matches!(kind, Slow | Failures) && rest > MOST && self.is_flooded(service) {
-            let (of_flood, own_share) = with_rest(self.service(service, Traffic));
-            found.extend(scaled(rest, of_flood));
+            let (flood_findings, own_share) = with_rest(self.service(service, Traffic));
+            found.extend(scaled(rest, flood_findings));
             rest *= own_share;
         }
         if rest > LEAST_SHARE && self.graph.services.contains_key(service) {
@@ -138,9 +138,11 @@ impl<'a> Tracer<'a> {
         let mut found = Vec::new();
         if inside > LEAST_SHARE {
             // The search ends here in a cycle, and after too many visits.
-            let in_callee = Some(self.service(name, kind)).filter(|found| !found.is_empty());
-            found =
-                scaled(inside, in_callee.unwrap_or_else(|| Origin::Service(name, kind).found()));
+            let mut in_callee = self.service(name, kind);
+            if in_callee.is_empty() {
+                in_callee = Origin::Service(name, kind).found();
+            }
+            found = scaled(inside, in_callee);
         }
         let outside = 1.0 - inside;
         if outside > LEAST_SHARE {
@@ -166,7 +168,8 @@ impl<'a> Tracer<'a> {
         match origin {
             Origin::Service(name, kind) => {
                 let largest = self.service(name, kind).into_iter().next();
-                self.has_change(name, kind) && largest.is_some_and(|of| of.origin.name() == name)
+                self.has_change(name, kind)
+                    && largest.is_some_and(|finding| finding.origin.name() == name)
             }
             Origin::Call(call, Slow) => call.totals.is_slower(),
             Origin::Call(call, Failures) => call.totals.fails_more(),
@@ -176,12 +179,13 @@ impl<'a> Tracer<'a> {
 
     /// The share of what all calls to a node have added that shows in its own spans.
     fn share_inside(&self, node: &str, kind: ChangeKind) -> f64 {
-        let of_calls = self.graph.added_by_calls_to(node, kind);
+        let added_by_calls = self.graph.added_by_calls_to(node, kind);
         let own = added(self.graph.compare(node), kind).max(0.0);
-        if own > 0.0 { own / own.max(of_calls) } else { 0.0 }
+        if own > 0.0 { own / own.max(added_by_calls) } else { 0.0 }
     }
 
-    /// The findings for a service's calls, and the share of its change that arises in itself.
+    /// Traces a service's change into its calls. Returns their findings, and the share of the
+    /// change that arises in the service itself.
     fn in_dependencies(
         &mut self,
         service: &'a str,
@@ -305,9 +309,10 @@ impl<'a> Tracer<'a> {
         let least_ms = self.delay_ms(call) / 4.0;
         // How many more of a node's other calls are late than are not, and which.
         let late_at = |node: &str| {
-            let all = self.graph.calls_of(node).chain(self.graph.calls_to(node));
-            let others = all.filter(|other| !std::ptr::eq(*other, call));
-            let known = others.filter(|of| of.totals.now.requests * of.totals.usual.requests > 0.0);
+            let calls = self.graph.calls_of(node).chain(self.graph.calls_to(node));
+            let others = calls.filter(|other| !std::ptr::eq(*other, call));
+            let known = others
+                .filter(|other| other.totals.now.requests * other.totals.usual.requests > 0.0);
             let (late, timely): (Vec<_>, Vec<_>) = known.partition(|other| {
                 self.delay_ms(other) > least_ms.max(other.totals.usual.mean_ms() / 4.0)
             });
@@ -315,7 +320,7 @@ impl<'a> Tracer<'a> {
         };
         let (at_caller, late) = late_at(&call.caller.name);
         let is_independent = |other: &&Call| {
-            let kinds = [call, other].map(|of| of.callee.kind);
+            let kinds = [call, other].map(|call| call.callee.kind);
             let is_one_model = kinds.contains(&PeerKind::Model) && kinds.contains(&PeerKind::Host);
             kinds[1] == PeerKind::Service || (kinds[0] != kinds[1] && !is_one_model)
         };
@@ -324,13 +329,14 @@ impl<'a> Tracer<'a> {
             && late.iter().any(is_independent)
     }
 
-    /// The time that each of these calls has added outside its callee.
+    /// The mean time that a call has added outside its callee, in milliseconds.
     fn delay_ms(&self, call: &Call) -> f64 {
         let Compared { now, usual } = call.totals;
         (now.mean_ms() - usual.mean_ms()) * (1.0 - self.share_inside(&call.callee.name, Slow))
     }
 
-    /// The HTTP request of a call to a model often has a span of its own, with the same change.
+    /// Whether calls to a host only repeat the change of the caller's calls to a model. The HTTP
+    /// request of a call to a model often has a span of its own, with the same change.
     pub(super) fn is_inside_model_call(&self, call: &Call, kind: ChangeKind) -> bool {
         let added = |call: &Call| added(call.totals, kind);
         let models = self
@@ -364,25 +370,29 @@ pub(super) fn are_retries(calls: Compared, caller: Compared) -> bool {
 /// Whether each request of the caller makes more calls than chance explains.
 fn makes_more_calls(calls: Compared, caller: Compared) -> bool {
     let usual = calls.now.requests - extra_calls(calls, caller);
-    let now = Share { count: calls.now.requests, of: usual.max(f64::MIN_POSITIVE) };
-    let before = Share { count: calls.usual.requests, of: calls.usual.requests.max(1.0) };
+    let now = Share { count: calls.now.requests, total: usual.max(f64::MIN_POSITIVE) };
+    let before = Share { count: calls.usual.requests, total: calls.usual.requests.max(1.0) };
     now.exceeds(before, MORE) >= LEAST_SCORE
 }
 
-/// Adds the share of a change that some findings leave unexplained.
+/// Returns the findings together with the share of the change that they leave unexplained.
 fn with_rest(found: Vec<Finding<'_>>) -> (Vec<Finding<'_>>, f64) {
     let rest = 1.0 - found.iter().map(|finding| finding.share).sum::<f64>();
     (found, rest)
 }
 
 fn scaled(share: f64, mut found: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
-    found.iter_mut().for_each(|finding| finding.share *= share);
+    for finding in &mut found {
+        finding.share *= share;
+    }
     found
 }
 
-/// Adds a call to the paths of findings.
+/// Adds a call to the path of each finding, and scales its share by `share`.
 fn through<'a>(call: &'a Call, share: f64, mut found: Vec<Finding<'a>>) -> Vec<Finding<'a>> {
-    found.iter_mut().for_each(|finding| finding.path.push(call));
+    for finding in &mut found {
+        finding.path.push(call);
+    }
     scaled(share, found)
 }
 

@@ -31,11 +31,11 @@ fn texts(changed: &[(&str, Counts)]) -> Vec<String> {
 }
 
 /// A callee that begins with a digit is a new address.
-fn texts_in(all: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String> {
+fn texts_in(system: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String> {
     let mut services = BTreeMap::new();
     let mut calls = Vec::new();
     let mut changes = Vec::new();
-    for &(name, usual) in all {
+    for &(name, usual) in system {
         let later =
             changed.iter().find(|(other, _)| *other == name).map_or(usual, |(_, counts)| *counts);
         let totals = Compared { now: totals(later, 20), usual: totals(usual, 40) };
@@ -72,9 +72,9 @@ fn texts_in(all: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String> {
 
 fn totals(counts: Counts, minutes: i64) -> Totals {
     let [requests, failures, mean_ms] = counts.map(f64::from);
-    let of_minute =
+    let per_minute =
         Totals::of(requests - failures, mean_ms, false) + Totals::of(failures, mean_ms, true);
-    of_minute.scaled(minutes as f64).lasting(minutes * 60_000)
+    per_minute.scaled(minutes as f64).lasting(minutes * 60_000)
 }
 
 fn node(name: &str) -> Node {
@@ -166,7 +166,7 @@ fn two_incidents_at_once_are_two() {
     let failing = [("worker", [500, 100, 30]), ("queue>worker", [500, 100, 30])];
     let texts = texts(&[&SLOW_DATABASE[..], &failing].concat());
     assert_eq!(
-        Vec::from_iter(texts.iter().filter_map(|text| text.split(':').next())),
+        texts.iter().filter_map(|text| text.split(':').next()).collect::<Vec<_>>(),
         ["worker", "inventory"]
     );
 }
@@ -199,17 +199,17 @@ fn a_service_whose_calls_are_all_late_is_the_root_itself() {
 
 #[test]
 fn a_ring_of_many_failing_services_is_traced_within_limits() {
-    let names = Vec::from_iter(
-        (0..200).flat_map(|at| [format!("s{at}"), format!("s{at}>s{}", (at + 1) % 200)]),
-    );
-    let [usual, failing] = [0, 500]
-        .map(|failures| Vec::from_iter(names.iter().map(|name| (&**name, [1000, failures, 10]))));
+    let names: Vec<_> =
+        (0..200).flat_map(|at| [format!("s{at}"), format!("s{at}>s{}", (at + 1) % 200)]).collect();
+    let [usual, failing] = [0, 500].map(|failures| {
+        names.iter().map(|name| (&**name, [1000, failures, 10])).collect::<Vec<_>>()
+    });
     assert_eq!(texts_in(&usual, &failing).len(), 1);
 }
 
 #[test]
 fn the_pods_of_a_new_version_need_no_names_yet() {
-    let all = [&USUAL[..], &[("orders>10.0.0.7:80", [0; 3])]].concat();
+    let system = [&USUAL[..], &[("orders>10.0.0.7:80", [0; 3])]].concat();
     let changed = [
         ("orders>payment", [0; 3]),
         ("orders>10.0.0.7:80", [500, 250, 22]),
@@ -217,7 +217,7 @@ fn the_pods_of_a_new_version_need_no_names_yet() {
         ("orders", [1000, 250, 34]),
     ];
     assert_eq!(
-        texts_in(&all, &changed),
+        texts_in(&system, &changed),
         [
             "payment: Error rate rose from 0 % to 50 % (5,000 of 10,000 requests) at 00:40 UTC. It accounts for 100 % of the added failures of orders."
         ]
@@ -232,20 +232,21 @@ fn roots(texts: &[String]) -> Vec<&str> {
 /// own milliseconds of these services and of `catalog`.
 fn wide(own_ms: u32, catalog_ms: u32) -> Vec<(String, Counts)> {
     let ms = own_ms + catalog_ms;
-    let mut all =
+    let mut system =
         vec![("gateway".into(), [500, 0, ms + 5]), ("catalog".into(), [500, 0, catalog_ms])];
     for name in ["a", "b", "c", "d", "e"] {
-        all.push((format!("gateway>{name}"), [100, 0, ms]));
-        all.push((name.into(), [100, 0, ms]));
-        all.push((format!("{name}>catalog"), [100, 0, catalog_ms]));
+        system.push((format!("gateway>{name}"), [100, 0, ms]));
+        system.push((name.into(), [100, 0, ms]));
+        system.push((format!("{name}>catalog"), [100, 0, catalog_ms]));
     }
-    all
+    system
 }
 
 fn texts_of_wide(own_ms: u32, catalog_ms: u32) -> Vec<String> {
     let systems = [wide(5, 10), wide(own_ms, catalog_ms)];
-    let [usual, changed] =
-        systems.each_ref().map(|all| Vec::from_iter(all.iter().map(|(name, of)| (&**name, *of))));
+    let [usual, changed] = systems
+        .each_ref()
+        .map(|system| system.iter().map(|(name, counts)| (&**name, *counts)).collect::<Vec<_>>());
     texts_in(&usual, &changed)
 }
 
@@ -301,17 +302,18 @@ fn a_slow_network_interface_is_blamed_on_its_service_and_not_on_the_callee() {
 #[test]
 fn a_root_behind_sixty_services_is_found() {
     let system = |database_ms: u32| {
-        let mut all = vec![("gateway".to_owned(), [6000, 0, database_ms + 5])];
+        let mut rows = vec![("gateway".to_owned(), [6000, 0, database_ms + 5])];
         for number in 0..60 {
             let names =
                 [format!("gateway>s{number}"), format!("s{number}"), format!("s{number}>postgres")];
-            all.extend(names.map(|name| (name, [100, 0, database_ms])));
+            rows.extend(names.map(|name| (name, [100, 0, database_ms])));
         }
-        all
+        rows
     };
     let systems = [system(10), system(300)];
-    let [usual, changed] =
-        systems.each_ref().map(|all| Vec::from_iter(all.iter().map(|(name, of)| (&**name, *of))));
+    let [usual, changed] = systems
+        .each_ref()
+        .map(|rows| rows.iter().map(|(name, counts)| (&**name, *counts)).collect::<Vec<_>>());
     let texts = texts_in(&usual, &changed);
     assert!(matches!(&texts[..], [text] if text.contains("calls to postgres")), "{texts:?}");
 }

@@ -101,7 +101,7 @@ async fn a_page_reads_only_its_service_and_the_callers_of_its_pods() {
     let world = World::new(false).await;
     let page = world.page(Some("inventory"), true, &[]).await;
     let calls = page.calls.iter().map(|call| [&*call.caller, &*call.callee]);
-    assert_eq!(Vec::from_iter(calls), [["inventory", "POSTGRES"], ["orders", "inventory"]]);
+    assert_eq!(calls.collect::<Vec<_>>(), [["inventory", "POSTGRES"], ["orders", "inventory"]]);
     assert_eq!(world.reads().aggregates, set(&["inventory", "orders"]));
 }
 

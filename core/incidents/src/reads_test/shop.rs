@@ -92,8 +92,8 @@ impl Shop {
             let tenant = Tenant::default();
             let ids = SpanIds { trace: [1; 16], span: end_ms.to_be_bytes() };
             for group in call.aggregate().into_iter().chain([inbound]) {
-                let of_tenant = self.exemplars.entry(tenant.clone()).or_default();
-                let exemplars = of_tenant.entry(group.id(&tenant)).or_default();
+                let by_group = self.exemplars.entry(tenant.clone()).or_default();
+                let exemplars = by_group.entry(group.id(&tenant)).or_default();
                 exemplars.add(Exemplar::for_call(ids, end_ms - 1));
             }
         }

@@ -17,7 +17,7 @@ pub mod proto {
     include!(concat!(env!("OUT_DIR"), "/tributary.incidents.v1.rs"));
 }
 
-/// The values of the enums, by their numbers in the messages.
+/// The kinds of changes, indexed by their numbers in the protobuf messages.
 const KINDS: [ChangeKind; 4] =
     [ChangeKind::Failures, ChangeKind::Slow, ChangeKind::Traffic, ChangeKind::Stopped];
 const STATES: [IncidentState; 4] =
@@ -209,13 +209,13 @@ fn read_call(proto::Call { caller, callee }: proto::Call) -> [String; 2] {
     [caller, callee]
 }
 
-fn number<T: PartialEq>(all: &[T], value: T) -> i32 {
-    all.iter().position(|other| *other == value).expect("all values are listed") as i32
+fn number<T: PartialEq>(values: &[T], value: T) -> i32 {
+    values.iter().position(|other| *other == value).expect("all values are listed") as i32
 }
 
-/// An unknown number stands for the last value.
-fn value<T: Copy>(all: &[T], number: i32) -> T {
-    all[(number as usize).min(all.len() - 1)]
+/// Looks up an enum value by its protobuf number. An unknown number stands for the last value.
+fn value<T: Copy>(values: &[T], number: i32) -> T {
+    values[(number as usize).min(values.len() - 1)]
 }
 
 #[cfg(test)]
@@ -226,8 +226,9 @@ mod tests {
     use super::*;
 
     fn hex(message: &impl Message) -> String {
-        let line = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
-        Vec::from_iter(message.encode_to_vec().chunks(40).map(line)).join("\n")
+        let line =
+            |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        message.encode_to_vec().chunks(40).map(line).collect::<Vec<_>>().join("\n")
     }
 
     /// Cores keep these bytes on disk and in backups, so they may change only together with the

@@ -2,24 +2,26 @@
 
 use std::collections::BTreeMap;
 
+use super::progress::RECENT_MS;
 use super::replay::Replay;
 use crate::detection::Gap;
 use crate::incident::Record;
 use crate::timeline::HOUR_MS;
 
-/// Only an hour that began within this time can be urgent.
-pub(super) const RECENT_MS: i64 = 3 * HOUR_MS;
-/// A few spans are always late. They are less than this share of their hour.
+/// The share of an hour's requests below which its late requests count as few. A few spans are
+/// always late.
 const FEW_LATE: f64 = 0.005;
-/// They matter if they are this share of the requests that an incident has missed in that hour.
+/// Even few late requests matter if they are this share of the requests that an incident has missed
+/// in that hour.
 const MISSED_SHARE: f64 = 0.25;
-/// Late data is examined once it grows by less than this share between two checks, or has been
-/// arriving for this time.
+/// Late data has settled, and is examined, once it grows by less than this share between two
+/// checks.
 const SETTLED_GROWTH: f64 = 0.01;
+/// The time after which late data is examined even if it is still growing.
 const MAX_SETTLING_MS: i64 = 10 * 60_000;
 
-/// Each priority has a queue of its own, so that weeks of history do not delay the correction of a
-/// recent incident.
+/// The priority with which late data is examined. Each has a queue of its own, so that weeks of
+/// history do not delay the correction of a recent incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
     /// Recent hours whose late data matters.
@@ -33,7 +35,7 @@ pub(super) struct LateHour {
     pub(super) start_ms: i64,
     pub(super) requests: f64,
     pub(super) is_few: bool,
-    /// Whether they are many, or were known to be missing.
+    /// Whether the late requests are many, or were known to be missing.
     pub(super) matters: bool,
     pub(super) is_recent: bool,
 }
@@ -46,22 +48,25 @@ pub(super) struct Queue {
     pub(super) replay: Option<Replay>,
     /// The late requests that the last check has found, in the hours in which they matter.
     found: BTreeMap<i64, f64>,
-    /// Since when they have been growing. `None` if they can be examined.
+    /// The time since which the late requests have been growing. `None` if they have settled and
+    /// can be examined.
     growing_since_ms: Option<i64>,
-    /// Whether those before the recent hours are growing.
+    /// Whether late requests are still arriving for hours before the recent ones.
     pub(super) is_backfilling: bool,
 }
 
 impl Priority {
-    /// The higher one comes first.
+    /// All priorities, the higher one first.
     pub const ALL: [Priority; 2] = [Priority::Urgent, Priority::Background];
 }
 
 impl LateHour {
-    /// Compares the requests of the hour that begins at `start_ms`.
+    /// Compares the examined and the stored requests of the hour that begins at `start_ms`. `None`
+    /// if none have arrived late.
     pub(super) fn new<'a>(
         start_ms: i64,
-        [examined, stored]: [f64; 2],
+        examined: f64,
+        stored: f64,
         mut records: impl Iterator<Item = &'a Record>,
         gaps: &[Gap],
         now_ms: i64,
@@ -93,11 +98,11 @@ impl LateHour {
 }
 
 impl Queue {
-    /// Takes its own hours among those that a check has found. It waits while any of them grow, since
-    /// a replay reads beyond its hours.
+    /// Takes the hours of this queue's priority from those that a check has found. The queue waits
+    /// while any hour grows, also one of the other priority, since a replay reads beyond its hours.
     pub(super) fn update(&mut self, priority: Priority, hours: &[LateHour], now_ms: i64) {
         let entry = |hour: &LateHour| (hour.start_ms, hour.requests);
-        let found = BTreeMap::from_iter(hours.iter().filter(|hour| hour.matters).map(entry));
+        let found: BTreeMap<_, _> = hours.iter().filter(|hour| hour.matters).map(entry).collect();
         let since_ms = self.growing_since_ms.unwrap_or(now_ms);
         let grows_before = |end_ms: i64| {
             let [before, after] = [&self.found, &found]

@@ -11,14 +11,18 @@ use crate::text;
 
 /// A record expires this long after its end.
 const RETENTION_MS: i64 = 90 * DAY_MS;
-/// Beyond this number or size, withdrawn records expire early, and then the oldest ones.
+/// The number of records above which withdrawn records expire early, and then the oldest ones.
 const MAX_RECORDS: usize = 1000;
+/// The encoded size of all records above which withdrawn records expire early, and then the oldest
+/// ones.
 const MAX_BYTES: usize = 4 << 20;
-/// While so many incidents go on, further ones get no record.
+/// The largest number of ongoing incidents with a record. Further ones get none.
 const MAX_ONGOING: usize = 100;
 const MAX_REVISIONS: usize = 10;
-/// An incident that has ended stays as it is, unless a time or its impact moves by more than this.
+/// The time by which the start or the end of an incident has to move to make a revision. An
+/// incident that has ended stays as it is otherwise.
 const REVISED_MS: i64 = 2 * 60_000;
+/// The share by which the impact of an incident that has ended has to change to make a revision.
 const REVISED_SHARE: f64 = 0.2;
 
 #[derive(Default)]
@@ -30,9 +34,10 @@ pub(super) struct Ledger {
 
 /// The result of an examination.
 pub(super) struct Findings<F> {
-    /// The largest impact comes first.
+    /// The incidents that were found, without ids. The largest impact comes first.
     pub(super) drafts: Vec<Record>,
-    /// Whether a record would be among the drafts if it were right.
+    /// A predicate that is true for the records that the examination should have found again. Those
+    /// that are not among the drafts are withdrawn.
     pub(super) covers: F,
     pub(super) is_of_late_data: bool,
     pub(super) now_ms: i64,
@@ -54,7 +59,7 @@ impl Ledger {
             let is_expected = covers(record) || (record.is_ongoing() && is_related());
             !continued.contains(*id) && !record.is_withdrawn() && is_expected
         });
-        let lost = Vec::from_iter(lost.map(|(id, _)| id.clone()));
+        let lost: Vec<_> = lost.map(|(id, _)| id.clone()).collect();
         for (draft, id) in drafts.into_iter().zip(&mut ids) {
             match id {
                 Some(id) => self.revise(id, draft, is_of_late_data, now_ms),
@@ -113,8 +118,9 @@ impl Ledger {
         pairs.into_iter().map(|(.., at, id)| (at, id)).collect()
     }
 
-    /// The id follows from the content, so an incident that is found again after a restore has the
-    /// same one.
+    /// Stores a draft as a new record and returns its id, or `None` if too many incidents are
+    /// ongoing. The id is a hash of the content, so an incident that is found again after a restore
+    /// has the same id.
     fn add(&mut self, mut draft: Record) -> Option<String> {
         let ongoing = self.records.values().filter(|record| record.is_ongoing());
         if draft.is_ongoing() && ongoing.count() >= MAX_ONGOING {
@@ -133,10 +139,11 @@ impl Ledger {
 
     fn revise(&mut self, id: &str, mut draft: Record, is_of_late_data: bool, now_ms: i64) {
         let Some(record) = self.records.get_mut(id) else { return };
-        let [old, new] = [&mut record.incident, &mut draft.incident];
+        let old = &mut record.incident;
+        let new = &mut draft.incident;
         // An examiner has resumed only the symptoms that the record keeps.
         if record.symptoms.len() == MAX_KEPT_SYMPTOMS
-            && draft.symptoms.iter().any(|of| of.is_resumed)
+            && draft.symptoms.iter().any(|symptom| symptom.is_resumed)
         {
             new.services.clone_from(&old.services);
             new.impact = new.impact.combine(old.impact, f64::max);
@@ -167,7 +174,8 @@ impl Ledger {
         self.unsaved.insert(id.into());
     }
 
-    /// Returns the latest end of an incident whose record it has removed.
+    /// Evicts ended records until their number and size are within the limits. Returns the latest
+    /// end of an evicted incident that was not withdrawn.
     fn keep_within_limits(&mut self) -> Option<i64> {
         let mut removed_ms = None;
         let size = |record: &Record| record.to_message().encoded_len();
@@ -177,7 +185,7 @@ impl Ledger {
             let first =
                 ended.min_by_key(|(_, record)| (!record.is_withdrawn(), record.incident.until));
             let Some((id, record)) = first else { break };
-            removed_ms = record.incident.until.filter(|_| !record.is_withdrawn());
+            removed_ms = if record.is_withdrawn() { None } else { record.incident.until };
             bytes -= size(record);
             let id = id.clone();
             self.records.remove(&id);
@@ -188,7 +196,8 @@ impl Ledger {
 }
 
 fn may_be_same(draft: &Record, record: &Record) -> bool {
-    let [own, other] = [&draft.incident, &record.incident];
+    let own = &draft.incident;
+    let other = &record.incident;
     let environments = own.environment.as_ref().zip(other.environment.as_ref());
     own.is_drift == other.is_drift
         && environments.is_none_or(|(own, other)| own == other)
@@ -206,36 +215,36 @@ fn is_same_change(own: &Symptom, other: &Symptom) -> bool {
 
 /// A sentence for each difference that somebody who has read the old record should know.
 fn corrections(old: &Incident, new: &Incident) -> Vec<String> {
-    let mut all = Vec::new();
+    let mut sentences = Vec::new();
     if old.state == IncidentState::Withdrawn {
-        all.push("It was found again.".into());
+        sentences.push("It was found again.".into());
     } else if old.until.is_some() && new.until.is_none() {
-        all.push("It has begun again.".into());
+        sentences.push("It has begun again.".into());
     }
     if old.root != new.root {
-        all.push(format!("The root changed from {} to {}.", old.root, new.root));
+        sentences.push(format!("The root changed from {} to {}.", old.root, new.root));
     }
     if old.kind != new.kind {
-        all.push(format!(
+        sentences.push(format!(
             "Its kind changed from \"{}\" to \"{}\".",
             old.kind.name(),
             new.kind.name()
         ));
     }
-    let ends = old.until.zip(new.until).filter(|_| old.state != IncidentState::Withdrawn);
+    let ends = if old.state == IncidentState::Withdrawn { None } else { old.until.zip(new.until) };
     for (what, times_ms) in [("start", Some((old.since, new.since))), ("end", ends)] {
         if let Some((old_ms, new_ms)) = times_ms.filter(|(old, new)| (old - new).abs() > REVISED_MS)
         {
             let [old, new] = [old_ms, new_ms].map(text::time_of_day);
-            all.push(format!("The {what} moved from {old} to {new}."));
+            sentences.push(format!("The {what} moved from {old} to {new}."));
         }
     }
     let [old_weight, new_weight] = [old, new].map(|incident| incident.impact.weight());
     if ends.is_some() && (new_weight - old_weight).abs() > REVISED_SHARE * old_weight {
         let direction = if new_weight > old_weight { "larger" } else { "smaller" };
-        all.push(format!("The impact is {direction} than it seemed."));
+        sentences.push(format!("The impact is {direction} than it seemed."));
     }
-    all
+    sentences
 }
 
 fn add_revision(incident: &mut Incident, text: String, at: i64) {

@@ -12,22 +12,28 @@ use crate::timeline::HOUR_MS;
 
 /// Data that arrives more than this late is not examined.
 pub(super) const HISTORY_MS: i64 = 16 * DAY_MS;
+/// The time before the present in which an hour counts as recent. Only the late data of an hour
+/// that began within it can be urgent.
+pub(super) const RECENT_MS: i64 = 3 * HOUR_MS;
 /// Beyond this number, the oldest gaps are forgotten.
 const MAX_GAPS: usize = 200;
 
+/// How far a tenant's data has been examined for incidents. It is stored with the records.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Progress {
-    /// Earlier data was not examined, or its records have expired.
+    /// The time from which on incidents are known. Earlier data was not examined, or its records
+    /// have expired.
     pub(super) first_ms: i64,
     /// The end of the latest step that was examined. It is 0 before the first.
     pub examined_ms: i64,
-    /// The time up to which `requests` has them.
+    /// The time up to which the examined requests have been added to `requests`.
     pub(super) counted_ms: i64,
-    /// The requests that were examined, by the start of their hour. If the shards have more, these
-    /// have arrived late.
+    /// The number of requests that were examined, by the start of their hour. If the shards have
+    /// more, the difference has arrived late.
     pub(super) requests: BTreeMap<i64, f64>,
-    /// When they were last compared with the shards, and the hours that have to be examined again.
+    /// When `requests` was last compared with the shards.
     pub(super) checked_ms: i64,
+    /// The starts of the hours that have to be examined again.
     pub(super) pending: BTreeSet<i64>,
     pub(super) gaps: Vec<Gap>,
     /// Why incidents may go unnoticed. It is empty if there is no reason.
@@ -59,17 +65,18 @@ impl Progress {
     }
 
     pub fn examination(&self, period: Period) -> Examination {
-        let hours = Vec::from_iter(self.pending.iter().copied());
-        let runs = hours.chunk_by(|hour_ms, next_ms| hour_ms + HOUR_MS == *next_ms);
-        let pending = runs.map(|run| [run[0], self.examined_ms.min(run[run.len() - 1] + HOUR_MS)]);
+        let hours: Vec<_> = self.pending.iter().copied().collect();
+        let pending = hours
+            .chunk_by(|hour_ms, next_ms| hour_ms + HOUR_MS == *next_ms)
+            .map(|chunk| [chunk[0], self.examined_ms.min(chunk[chunk.len() - 1] + HOUR_MS)]);
         let gaps = self.gaps.iter().filter(|gap| gap.overlaps(period.start_ms, period.end_ms));
         Examination {
             examined_from: self.first_ms,
-            examined_to: Some(self.examined_ms).filter(|time_ms| *time_ms > 0),
-            checked_at: Some(self.checked_ms).filter(|time_ms| *time_ms > 0),
+            examined_to: (self.examined_ms > 0).then_some(self.examined_ms),
+            checked_at: (self.checked_ms > 0).then_some(self.checked_ms),
             pending: pending.collect(),
             missing_data: gaps.cloned().collect(),
-            problem: Some(self.problem.clone()).filter(|problem| !problem.is_empty()),
+            problem: (!self.problem.is_empty()).then(|| self.problem.clone()),
         }
     }
 

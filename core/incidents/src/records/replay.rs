@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::late::RECENT_MS;
+use super::progress::RECENT_MS;
 use crate::detection::{Examiner, WARM_UP_MS};
 use crate::incident::Record;
 use crate::reader::Period;
 use crate::timeline::HOUR_MS;
 
-/// The hours of one replay at most. Its findings are stored when it ends.
+/// The largest number of late hours in one replay. Its findings are stored only when it ends.
 const MAX_HOURS: i64 = 12;
-/// Late data also changes what is usual in this time after it.
+/// The time after late data that is examined again too, since that data changes what is usual.
 const AFTERMATH_MS: i64 = HOUR_MS;
 /// An incident is examined again from its start if that is at most this long before the late data.
 const MAX_LEAD_MS: i64 = 3 * HOUR_MS;
@@ -19,15 +19,16 @@ pub(super) struct Replay {
     pub(super) examiner: Examiner,
     /// The requests that have arrived late, by the start of their hour.
     pub(super) late: BTreeMap<i64, f64>,
-    /// It decides about the incidents that begin in this period.
+    /// The period in which the incidents begin that the replay confirms, corrects or withdraws.
     pub(super) covered: Period,
     /// The incidents that the examiner has finished with.
     pub(super) drafts: Vec<Record>,
 }
 
 impl Replay {
-    /// Takes the oldest hours of `late`. So the earlier incidents of a service are known when its
-    /// later days are examined.
+    /// Begins a replay of the oldest hours of `late`, or returns `None` if there are none. Oldest
+    /// go first so that the earlier incidents of a service are known when its later days are
+    /// examined.
     pub(super) fn begin(
         late: &BTreeMap<i64, f64>,
         records: &BTreeMap<String, Record>,
@@ -39,21 +40,22 @@ impl Replay {
         // A replay of recent hours may be cancelled, which must not cost the work on older ones.
         let is_recent = |hour_ms: &i64| *hour_ms >= present_ms - RECENT_MS;
         let hours = hours.filter(|(hour_ms, _)| is_recent(hour_ms) == is_recent(first_ms));
-        let late = BTreeMap::from_iter(hours.map(|(hour_ms, requests)| (*hour_ms, *requests)));
+        let late: BTreeMap<_, _> = hours.map(|(hour_ms, requests)| (*hour_ms, *requests)).collect();
         let end_ms = late.last_key_value()?.0 + HOUR_MS + AFTERMATH_MS;
         let valid = records.values().filter(|record| !record.is_withdrawn());
         let reaching_into =
-            valid.clone().filter(|of| of.overlaps(Period { start_ms: *first_ms, end_ms }));
+            valid.clone().filter(|record| record.overlaps(Period { start_ms: *first_ms, end_ms }));
         let starts_ms = reaching_into.map(|record| record.incident.since);
         let start_ms = starts_ms
             .filter(|since_ms| *since_ms >= first_ms - MAX_LEAD_MS)
             .fold(*first_ms, i64::min);
         let warm_up = Period { start_ms: start_ms - WARM_UP_MS, end_ms: start_ms };
-        let examiner = Examiner::new(start_ms, valid.filter(|of| of.overlaps(warm_up)), max_points);
+        let examiner =
+            Examiner::new(start_ms, valid.filter(|record| record.overlaps(warm_up)), max_points);
         Some(Replay { examiner, late, covered: Period { start_ms, end_ms }, drafts: Vec::new() })
     }
 
-    /// Whether it has examined a part of a period, or has resumed incidents from it.
+    /// Whether the replay has examined a part of a period, or has resumed incidents from it.
     pub(super) fn has_read(&self, Period { start_ms, end_ms }: Period) -> bool {
         let own_start_ms = self.covered.start_ms;
         own_start_ms < end_ms && start_ms < self.examiner.position_ms.max(own_start_ms + 1)

@@ -4,9 +4,9 @@
 use tributary_model::Labels;
 use tributary_query::source::SourceError;
 
-use super::late::{LateHour, Priority, Queue, RECENT_MS};
+use super::late::{LateHour, Priority, Queue};
 use super::ledger::{Findings, Ledger};
-use super::progress::{HISTORY_MS, Progress, start_of_hour};
+use super::progress::{HISTORY_MS, Progress, RECENT_MS, start_of_hour};
 use super::replay::Replay;
 use crate::aggregates::Aggregates;
 use crate::detection::{Examiner, Gap, MAX_DELAY_MS, Surroundings, WARM_UP_MS};
@@ -19,8 +19,8 @@ use crate::timeline::HOUR_MS;
 const MAX_CATCH_UP_MS: i64 = HOUR_MS;
 /// If nothing was examined for this long, the cores were down, and spans may be lost.
 const DOWNTIME_MS: i64 = 2 * 60_000;
-/// The live examiner keeps an incident for less than this time after its end. A replay that ends
-/// within it takes its place.
+/// A replay that comes this close to the present goes on to it, and replaces the live examiner.
+/// That examiner keeps an incident for less than this time after its end.
 const HANDOVER_MS: i64 = HOUR_MS / 2;
 /// A recent hour with few late spans is examined again only at this interval.
 const FEW_LATE_INTERVAL_MS: i64 = 15 * 60_000;
@@ -28,11 +28,12 @@ const FEW_LATE_INTERVAL_MS: i64 = 15 * 60_000;
 // The live examiner has to read again whatever arrives without changing the history's revision.
 const _: () = assert!(tributary_store::LATE_BATCH_MS < MAX_DELAY_MS);
 
+/// Finds the incidents of one tenant, in the present and in late data, and keeps their records.
 pub struct Watcher {
     ledger: Ledger,
     progress: Progress,
     live: Option<Examiner>,
-    /// By priority.
+    /// The queues of late data, indexed by [`Priority`].
     queues: [Queue; 2],
     /// By priority, the revision of the history in which the last check has found nothing late.
     examined_revisions: [Option<u64>; 2],
@@ -68,7 +69,8 @@ impl Watcher {
         }
     }
 
-    /// Sets the memory beyond which each of its examiners leaves new services and calls out.
+    /// Sets the memory limit of each of the watcher's examiners. Beyond it, new services and calls
+    /// are not examined.
     pub fn limit_memory(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
     }
@@ -106,7 +108,9 @@ impl Watcher {
         aggregates: &dyn Aggregates,
         present: &Present,
     ) -> Result<(), SourceError> {
-        present.gaps.iter().for_each(|gap| self.progress.add_gap(gap.clone()));
+        for gap in &present.gaps {
+            self.progress.add_gap(gap.clone());
+        }
         // The clock may have been set.
         let reachable = present.end_ms - MAX_CATCH_UP_MS - 2 * WARM_UP_MS..present.end_ms;
         if self.live.as_ref().is_none_or(|live| !reachable.contains(&live.position_ms)) {
@@ -142,8 +146,8 @@ impl Watcher {
         Ok(())
     }
 
-    /// Takes the place of both checks of the history, if they have found nothing late in this
-    /// revision of it. Returns whether it did. After an unknown revision, both have to run again.
+    /// Skips both checks of the history if they have already found nothing late in this revision of
+    /// it. Returns whether they can be skipped. After an unknown revision, both have to run again.
     pub fn confirm_history(&mut self, revision: Option<u64>, now_ms: i64) -> bool {
         if revision.is_none() {
             self.examined_revisions = [None; 2];
@@ -184,7 +188,7 @@ impl Watcher {
                 *examined
             });
             let gaps = &self.progress.gaps;
-            late.extend(LateHour::new(hour_ms, [examined, stored], self.records(), gaps, now_ms));
+            late.extend(LateHour::new(hour_ms, examined, stored, self.records(), gaps, now_ms));
         }
         self.examined_revisions[priority as usize] = revision.filter(|_| late.is_empty());
         let pending = &mut self.progress.pending;
@@ -240,11 +244,13 @@ impl Watcher {
         running
             .drafts
             .extend(finished.into_iter().map(|(draft, _)| draft).filter(Replay::has_found));
-        let held = Vec::from_iter(held.into_iter().map(|(draft, _)| draft));
+        let held: Vec<_> = held.into_iter().map(|(draft, _)| draft).collect();
         let goes_on =
             |record: &Record| record.incident.until.is_none_or(|until| until > position_ms);
-        let is_undecided =
-            held.iter().chain(ledger.records.values()).any(|of| running.covers(of) && goes_on(of));
+        let is_undecided = held
+            .iter()
+            .chain(ledger.records.values())
+            .any(|record| running.covers(record) && goes_on(record));
         let has_ended = (running.covered.end_ms..present_ms - HANDOVER_MS).contains(&position_ms)
             && !is_undecided;
         if let Some(ended) = replay.take_if(|_| has_ended || position_ms == present_ms) {
@@ -253,7 +259,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// The memory of its examiners, in bytes.
+    /// The memory that the live examiner and those of replays take, in bytes.
     pub fn heap_bytes(&self) -> usize {
         let replays = self.queues.iter().filter_map(|queue| queue.replay.as_ref());
         let examiners = self.live.iter().chain(replays.map(|replay| &replay.examiner));
@@ -280,11 +286,14 @@ impl Watcher {
         let earlier =
             self.records().filter(|record| !record.is_withdrawn() && record.overlaps(lately));
         self.live = Some(Examiner::new(from_ms, earlier, self.max_points));
-        self.queues.iter_mut().for_each(|queue| queue.replay = None);
+        for queue in &mut self.queues {
+            queue.replay = None;
+        }
         self.examined_revisions = [None; 2];
     }
 
-    /// `held` are the incidents that the replay's examiner still has.
+    /// Stores the findings of a replay that has ended. If it has reached the present, its examiner
+    /// becomes the live one. `held` are the incidents that this examiner has not finished with.
     fn finish(&mut self, mut replay: Replay, held: Vec<Record>) {
         let now_ms = self.progress.examined_ms;
         let takes_over = replay.examiner.position_ms == now_ms;
@@ -297,7 +306,8 @@ impl Watcher {
         drafts.retain(|draft| draft.incident.since < replay.covered.end_ms);
         let covers = |record: &Record| replay.covers(record);
         self.ledger.reconcile(Findings { drafts, covers, is_of_late_data: true, now_ms });
-        // The other may have read these hours before their data came, and would undo a correction.
+        // The other replay may have read these hours before their data came, and would undo a
+        // correction.
         for queue in &mut self.queues {
             queue.replay.take_if(|other| other.has_read(replay.covered));
         }

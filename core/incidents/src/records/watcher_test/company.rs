@@ -109,7 +109,9 @@ impl Company {
                         failing: USUAL_FAILURES,
                     }
                 });
-                states.iter_mut().for_each(&change);
+                for state in &mut states {
+                    change(state);
+                }
                 add_step(states, &mut columns);
             }
             let slice =
@@ -163,7 +165,7 @@ impl Aggregates for Company {
                     let start_ms = query.start_ms + step as i64 * query.step_ms;
                     (step, self.totals(row, start_ms, start_ms + query.range_ms))
                 });
-                let steps = Vec::from_iter(steps.filter(|(_, totals)| totals.requests > 0.0));
+                let steps: Vec<_> = steps.filter(|(_, totals)| totals.requests > 0.0).collect();
                 visit(Row { slice, target, steps: &steps });
             }
         }
@@ -172,13 +174,16 @@ impl Aggregates for Company {
 
     async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
         let services = self.rows.iter().filter(|(_, target, _)| target.is_service());
-        let of_step = |start_ms| {
+        let requests_in_step = |start_ms| {
             services
                 .clone()
                 .map(|row| self.totals(row, start_ms, start_ms + step_ms).requests)
                 .sum()
         };
-        Ok((period.start_ms..period.end_ms).step_by(step_ms as usize).map(of_step).collect())
+        Ok((period.start_ms..period.end_ms)
+            .step_by(step_ms as usize)
+            .map(requests_in_step)
+            .collect())
     }
 }
 
@@ -226,7 +231,7 @@ impl Watch {
 
     /// All incidents: ongoing ones first, and then by their impact.
     pub(super) fn incidents(&self) -> Vec<Incident> {
-        let mut records = Vec::from_iter(self.watcher.records());
+        let mut records: Vec<_> = self.watcher.records().collect();
         records.sort_by(|a, b| a.order(b));
         records.into_iter().map(|record| record.incident.clone()).collect()
     }

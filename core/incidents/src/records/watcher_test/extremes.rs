@@ -48,9 +48,11 @@ prop_compose! {
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         Just(Event::Failover),
-        (select(vec!["eu", "us"]), any::<bool>()).prop_map(|(of, known)| Event::Hold(of, known)),
+        (select(vec!["eu", "us"]), any::<bool>())
+            .prop_map(|(region, known)| Event::Hold(region, known)),
         Just(Event::Release),
-        (select(Priority::ALL.to_vec()), 0..8usize).prop_map(|(of, n)| Event::Replay(of, n)),
+        (select(Priority::ALL.to_vec()), 0..8usize)
+            .prop_map(|(priority, n)| Event::Replay(priority, n)),
     ]
 }
 
@@ -73,7 +75,8 @@ fn check(watch: &Watch, ids: &mut BTreeSet<String>) {
 #[tokio::main(flavor = "current_thread")]
 async fn run(faults: &[Fault], events: Vec<(i64, Event)>) {
     let company = Company::in_places(&REGIONS, 0..END, |state| {
-        if let Some(fault) = faults.iter().find(|of| state.is(of.node, of.minutes.clone())) {
+        if let Some(fault) = faults.iter().find(|fault| state.is(fault.node, fault.minutes.clone()))
+        {
             state.per_second *= fault.traffic_factor;
             state.own_ms = fault.own_ms;
             state.failing = fault.failing;

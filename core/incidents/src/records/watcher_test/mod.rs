@@ -93,9 +93,9 @@ async fn a_small_region_gets_slower_and_later_serves_nothing() {
     }
     assert!(stopped.text.starts_with("eu: 5 services stopped serving requests at 16:00 UTC."));
     let record = watch.watcher.records().find(|record| record.incident.id == slow.id).unwrap();
-    let of_search = record.for_service("search");
-    assert_eq!(of_search.root, "search");
-    assert!(of_search.text.starts_with("search: Mean latency in eu rose"), "{}", of_search.text);
+    let for_search = record.for_service("search");
+    assert_eq!(for_search.root, "search");
+    assert!(for_search.text.starts_with("search: Mean latency in eu rose"), "{}", for_search.text);
 }
 
 /// It begins at a slightly different time in each night.
@@ -118,9 +118,11 @@ async fn a_nightly_job_is_no_incident_and_hides_none_by_day() {
     let mut watch = company.watched_from(0).await;
     watch.until(AT_14 + 2).await;
     // In its first two nights, nobody can know that the job comes again.
-    let nights =
-        watch.incidents().into_iter().map(|incident| minute(incident.since).div_euclid(DAY));
-    let mut nights = Vec::from_iter(nights);
+    let mut nights: Vec<_> = watch
+        .incidents()
+        .into_iter()
+        .map(|incident| minute(incident.since).div_euclid(DAY))
+        .collect();
     nights.sort_unstable();
     assert_eq!(nights, [-14, -13, 0]);
     assert_eq!(watch.outline()[0], "reports slow 840..");
@@ -230,5 +232,5 @@ async fn environments_have_incidents_of_their_own() {
     watch.until(AT_14 + 30).await;
     assert_eq!(watch.outline(), ["search failures 840..", "search failures 780.."]);
     let environments = watch.incidents().into_iter().map(|incident| incident.environment.unwrap());
-    assert_eq!(Vec::from_iter(environments), ["production", "staging"]);
+    assert_eq!(environments.collect::<Vec<_>>(), ["production", "staging"]);
 }

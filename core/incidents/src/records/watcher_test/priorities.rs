@@ -15,8 +15,12 @@ async fn hold_back(watch: &mut Watch, region: &'static str) {
 }
 
 fn valid_roots(watch: &Watch) -> Vec<String> {
-    let all = watch.incidents().into_iter();
-    all.filter(|incident| incident.state != IncidentState::Withdrawn).map(|of| of.root).collect()
+    watch
+        .incidents()
+        .into_iter()
+        .filter(|incident| incident.state != IncidentState::Withdrawn)
+        .map(|incident| incident.root)
+        .collect()
 }
 
 #[tokio::test]
@@ -113,8 +117,8 @@ async fn a_revision_takes_the_place_of_the_checks_only_if_both_have_found_nothin
         assert!(!watch.watcher.confirm_history(Some(1), now_ms));
         watch.watcher.check_history(&watch.company, priority, Some(1), now_ms).await.unwrap();
     }
-    let confirmed =
-        [Some(1), Some(2), None, Some(1)].map(|of| watch.watcher.confirm_history(of, now_ms));
+    let confirmed = [Some(1), Some(2), None, Some(1)]
+        .map(|revision| watch.watcher.confirm_history(revision, now_ms));
     assert_eq!(confirmed, [true, false, false, false]);
 
     watch.company.hidden = None;

@@ -92,7 +92,7 @@ async fn late_data_moves_the_start_of_an_incident_visibly() {
     watch.examine_history().await;
     watch.until(15 * HOUR).await;
     let [incident] = &watch.incidents()[..] else { panic!("{:?}", watch.outline()) };
-    let revisions = Vec::from_iter(incident.revisions.iter().map(|revision| &*revision.text));
+    let revisions: Vec<_> = incident.revisions.iter().map(|revision| &*revision.text).collect();
     assert_eq!(incident.id, id);
     assert_eq!(revisions, ["Data has arrived late. The start moved from 14:10 UTC to 14:00 UTC."]);
 }
