@@ -11,7 +11,7 @@ pub enum DurationError {
     Fractional(String),
 }
 
-/// Returns milliseconds.
+/// Parses a duration such as `1h30m` into whole milliseconds.
 pub fn parse_duration(text: &str) -> Result<i64, DurationError> {
     let duration = text.parse::<Duration>()?;
     if duration != Duration::ms(duration.as_ms()) {

@@ -12,12 +12,12 @@ use tributary_runtime::Outcome;
 /// One entry of `rules.alertmanagers`. Each address of its name gets all of its alerts.
 #[derive(Clone)]
 pub struct AlertmanagerTarget {
-    /// The URL by which logs and metrics name it.
+    /// The URL by which logs and metrics name the Alertmanager.
     pub url: String,
-    /// The tenants whose alerts it gets. If the list is empty, it gets those of all tenants.
+    /// The tenants whose alerts the Alertmanager gets. An empty list means all tenants.
     pub tenants: Vec<String>,
-    /// Whether it is a webhook of a local copy. That gets what an Alertmanager would send to it: a
-    /// request when an alert fires, and one when it is resolved.
+    /// Whether the target is a webhook of a local copy, and no Alertmanager. A webhook gets what an
+    /// Alertmanager would send to it: a request when an alert fires, and one when it is resolved.
     pub is_webhook: bool,
     pub client: Arc<dyn AlertmanagerClient>,
 }

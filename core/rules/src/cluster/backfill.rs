@@ -10,13 +10,13 @@ use super::scheduled_group::ScheduledGroup;
 use crate::definition::Rule;
 use crate::evaluation::Gap;
 
-/// The key of the outages that no backfill heals yet.
+/// The key of the document with the outages for which no backfill has been ordered yet.
 pub(crate) const OUTAGES: &str = "outages";
 
 /// Edges, each with the time from which on rules were evaluated without its data.
 pub type Outages = BTreeMap<EdgeId, i64>;
 
-/// The names that a rule must have. An empty one stands for any.
+/// Selects rules by the names of their file, rule group and rule. An empty name matches any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleFilter {
     pub file: String,
@@ -24,20 +24,22 @@ pub struct RuleFilter {
     pub rule: String,
 }
 
+/// An order to evaluate some rules for a past range of time, with its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backfill {
     pub filter: RuleFilter,
-    /// Both ends are included.
+    /// The start of the range to fill in. Both it and `to_ms` are included.
     pub from_ms: i64,
     pub to_ms: i64,
     pub ordered_ms: i64,
     /// The progress, in thousandths.
     pub permille: u32,
     pub is_finished: bool,
-    /// Why rules were left out.
+    /// The reason for each rule that could not be filled in.
     pub errors: Vec<String>,
-    /// If there are any, the backfill **heals** their outages. It then evaluates the recording and
-    /// the alerting rules that these edges feed, and goes on beyond `to_ms` to the present.
+    /// The outages that the backfill **heals**, or none if an operator has ordered it. A healing
+    /// backfill evaluates the recording and the alerting rules that these edges feed, and goes on
+    /// beyond `to_ms` to the present.
     pub outages: Outages,
     /// The rules that are done, by [`ScheduledGroup::id_of`].
     pub(crate) done: BTreeSet<u64>,
@@ -46,7 +48,7 @@ pub struct Backfill {
 }
 
 impl RuleFilter {
-    /// The recording rules of a rule group that pass.
+    /// The recording rules of a rule group that match the filter.
     pub(crate) fn rules<'a>(
         &self,
         scheduled: &'a ScheduledGroup,
@@ -73,7 +75,7 @@ impl Backfill {
         Kind::Backfill.key(tenant, &format!("{:015} {file:?} {group:?} {rule:?}", self.ordered_ms))
     }
 
-    /// Whether this has replaced all values of a rule group's gap.
+    /// Whether this backfill has finished, and has replaced all values in a gap of a rule group.
     pub(crate) fn has_filled(&self, scheduled: &ScheduledGroup, gap: &Gap) -> bool {
         let mut recording = scheduled.group.rules.iter().filter(|rule| rule.alerting.is_none());
         self.is_finished

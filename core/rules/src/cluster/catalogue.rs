@@ -19,7 +19,7 @@ use super::lineages::Lineages;
 use super::scheduled_group::ScheduledGroup;
 use crate::definition::{Rule, RuleGroup};
 
-/// The names of the files that Tributary brings itself begin with this.
+/// The prefix of the names of the rule files that Tributary provides itself.
 pub const BUILT_IN: &str = "built-in/";
 
 /// A rule file of a tenant.
@@ -28,11 +28,12 @@ pub(crate) struct CatalogueFile {
     pub(crate) name: String,
     pub(crate) text: Arc<str>,
     pub(crate) groups: Vec<Arc<RuleGroup>>,
-    /// A sentence that says why the file cannot be read. It has no groups then.
+    /// A sentence that says why the file cannot be read, if so. The file then has no groups.
     pub(crate) error: Option<String>,
 }
 
-/// A new catalogue shares the rules of all tenants that have not changed with the one before.
+/// The rules of all tenants. A new catalogue shares the rules of unchanged tenants with the
+/// previous one.
 #[derive(Default)]
 pub(crate) struct Catalogue {
     pub(crate) by_tenant: BTreeMap<Tenant, Arc<TenantRules>>,
@@ -46,7 +47,7 @@ pub(crate) struct TenantRules {
     /// The rule groups, in the order of their files.
     groups: Vec<Arc<ScheduledGroup>>,
     by_key: BTreeMap<Key, usize>,
-    /// They are computed when a late edge first makes them necessary.
+    /// The lineages of the rules. They are computed when a late edge first makes them necessary.
     lineages: OnceLock<Arc<Lineages>>,
 }
 
@@ -55,12 +56,17 @@ pub(crate) struct TenantRules {
 pub(crate) struct Sources {
     /// The stored files by name.
     pub(crate) files: BTreeMap<String, Bytes>,
-    /// They decide which rules read span metrics.
+    /// The tenant's own names for span metrics, if it has any. They decide which rules read span
+    /// metrics.
     pub(crate) names: Option<MetricNames>,
 }
 
-/// A rule, as the index of its rule group and its index in that.
-type Place = (usize, usize);
+/// The position of a rule among the rule groups of a tenant.
+#[derive(Clone, Copy)]
+struct RuleIndex {
+    group: usize,
+    rule: usize,
+}
 
 impl TenantRules {
     pub(crate) fn new(sources: Sources, files: Vec<Arc<CatalogueFile>>, views: &Views) -> Self {
@@ -70,14 +76,15 @@ impl TenantRules {
             .collect();
         let reads = reads(&groups);
         while let Some((reader, _)) = reads.iter().find(|(reader, writer)| {
-            groups[writer.0].reads_spans[writer.1] && !groups[reader.0].reads_spans[reader.1]
+            groups[writer.group].reads_spans[writer.rule]
+                && !groups[reader.group].reads_spans[reader.rule]
         }) {
-            groups[reader.0].reads_spans[reader.1] = true;
+            groups[reader.group].reads_spans[reader.rule] = true;
         }
         let mut inputs = vec![Vec::new(); groups.len()];
-        for (reader, writer) in
-            BTreeSet::from_iter(reads.iter().map(|(reader, writer)| (reader.0, writer.0)))
-        {
+        let group_reads: BTreeSet<_> =
+            reads.iter().map(|(reader, writer)| (reader.group, writer.group)).collect();
+        for (reader, writer) in group_reads {
             if !waits_for(&inputs, writer, reader) {
                 inputs[reader].push(writer);
                 let key = groups[writer].key.clone();
@@ -144,15 +151,16 @@ impl Catalogue {
         views: &Views,
     ) -> BTreeSet<String> {
         let groups = self.groups_of(tenant).iter();
-        let selectors = groups.flat_map(|of| &of.group.rules).flat_map(|rule| &rule.selectors);
-        let of_name = selectors.flat_map(|selector| {
+        let selectors =
+            groups.flat_map(|scheduled| &scheduled.group.rules).flat_map(|rule| &rule.selectors);
+        let name_matchers = selectors.flat_map(|selector| {
             let naming = views.naming_for(selector);
             let allows_service =
                 |matcher: &Matcher| matcher.name() != naming.service || matcher.matches(service);
             let is_allowed = selector.iter().all(allows_service);
             selector.iter().filter(move |matcher| is_allowed && matcher.name() == naming.span_name)
         });
-        of_name
+        name_matchers
             .filter_map(Matcher::listed_values)
             .flatten()
             .filter(|name| !name.is_empty())
@@ -162,7 +170,7 @@ impl Catalogue {
 
     /// The rule groups of a tenant, each after those for which it waits.
     pub(crate) fn in_order_of_inputs(&self, tenant: &Tenant) -> Vec<&Arc<ScheduledGroup>> {
-        let mut left = Vec::from_iter(self.groups_of(tenant));
+        let mut left: Vec<_> = self.groups_of(tenant).iter().collect();
         let mut ordered = Vec::new();
         let mut keys = BTreeSet::new();
         while !left.is_empty() {
@@ -192,18 +200,18 @@ fn schedule(file: &CatalogueFile, group: &Arc<RuleGroup>, views: &Views) -> Sche
     }
 }
 
-/// The pairs of a rule and another one whose results it may read.
-fn reads(groups: &[ScheduledGroup]) -> Vec<(Place, Place)> {
+/// Lists the pairs of a reading rule and a rule whose results it may read, in this order.
+fn reads(groups: &[ScheduledGroup]) -> Vec<(RuleIndex, RuleIndex)> {
     let rules = || {
-        let groups = groups.iter().enumerate();
-        groups.flat_map(|(at, of)| {
-            of.group.rules.iter().enumerate().map(move |(index, rule)| ((at, index), rule))
+        groups.iter().enumerate().flat_map(|(group, scheduled)| {
+            let rules = scheduled.group.rules.iter().enumerate();
+            rules.map(move |(index, rule)| (RuleIndex { group, rule: index }, rule))
         })
     };
-    let mut writers = BTreeMap::<&str, Vec<(Place, &Rule)>>::new();
-    for (place, rule) in rules() {
+    let mut writers = BTreeMap::<&str, Vec<(RuleIndex, &Rule)>>::new();
+    for (index, rule) in rules() {
         for metric in rule.metrics() {
-            writers.entry(metric).or_default().push((place, rule));
+            writers.entry(metric).or_default().push((index, rule));
         }
     }
     let mut reads = Vec::new();
@@ -223,7 +231,8 @@ fn reads(groups: &[ScheduledGroup]) -> Vec<(Place, Place)> {
     reads
 }
 
-/// Whether a rule group is the other one, or waits for it, directly or not.
+/// Whether `group` is `other`, or waits for it directly or indirectly. `inputs` has the rule groups
+/// for which each one waits.
 fn waits_for(inputs: &[Vec<usize>], group: usize, other: usize) -> bool {
     let mut open = vec![group];
     let mut seen = BTreeSet::new();
@@ -258,11 +267,13 @@ mod tests {
         let catalogue = Catalogue { by_tenant: [(Tenant::default(), Arc::new(rules))].into() };
         let ordered = catalogue.in_order_of_inputs(&Tenant::default()).into_iter();
         assert_eq!(
-            Vec::from_iter(ordered.map(|of| (
-                &*of.group.name,
-                of.inputs.len(),
-                &of.reads_spans[..]
-            ))),
+            ordered
+                .map(|scheduled| (
+                    &*scheduled.group.name,
+                    scheduled.inputs.len(),
+                    &scheduled.reads_spans[..]
+                ))
+                .collect::<Vec<_>>(),
             [("spans", 0, &[true][..]), ("nodes", 0, &[false]), ("alerts", 1, &[true, false])]
         );
     }

@@ -17,7 +17,8 @@ use zstd::zstd_safe::{DCtx, ResetDirective};
 
 pub(crate) type Key = Arc<str>;
 
-/// A value that is stored as a message of `proto/documents.proto`, or of the crate `explain`.
+/// A value that is stored as a protobuf message of `proto/documents.proto`, or of the crate
+/// `tributary-incidents`.
 pub(crate) trait Document {
     type Message: Message + Default;
 
@@ -40,12 +41,12 @@ pub(crate) enum Kind {
     File,
     Group,
     Backfill,
-    /// A tenant's latest backfill for late edges. It has no name.
+    /// A tenant's latest backfill for late edges. The name in its key is empty.
     Healing,
     /// The position of a target of remote write.
     Target,
     Incident,
-    /// How far a tenant's data has been examined for incidents. It has no name.
+    /// How far a tenant's data has been examined for incidents. The name in its key is empty.
     Examination,
 }
 
@@ -92,7 +93,8 @@ impl Kind {
 }
 
 thread_local! {
-    /// Creating a context takes longer than a small document does.
+    /// The thread's zstd contexts. They are reused, since creating one takes longer than
+    /// compressing a small document.
     static CONTEXTS: RefCell<(Compressor<'static>, DCtx<'static>)> =
         RefCell::new((Compressor::new(1).expect("there is memory"), DCtx::create()));
 }

@@ -230,9 +230,11 @@ fn read_alert(alert: proto::Alert) -> Alert {
 }
 
 fn write_labels(labels: &Labels) -> proto::Labels {
-    let label =
-        |(name, value): (&str, &str)| proto::Label { name: name.into(), value: value.into() };
-    proto::Labels { labels: labels.iter().map(label).collect() }
+    let labels = labels
+        .iter()
+        .map(|(name, value)| proto::Label { name: name.into(), value: value.into() })
+        .collect();
+    proto::Labels { labels }
 }
 
 fn read_labels(message: proto::Labels) -> Labels {

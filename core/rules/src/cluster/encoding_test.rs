@@ -13,8 +13,8 @@ fn check<T: Document + PartialEq + Debug>(document: T, expected: Expect) {
     let packed = pack(&document);
     assert_eq!(unpack::<T>(&packed).unwrap(), document);
     let bytes = zstd::decode_all(&*packed).unwrap();
-    let hex = |line: &[u8]| String::from_iter(line.iter().map(|byte| format!("{byte:02x}")));
-    expected.assert_eq(&Vec::from_iter(bytes.chunks(40).map(hex)).join("\n"));
+    let hex = |line: &[u8]| line.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    expected.assert_eq(&bytes.chunks(40).map(hex).collect::<Vec<_>>().join("\n"));
 }
 
 #[test]

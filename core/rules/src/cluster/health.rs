@@ -2,22 +2,22 @@
 
 use super::Rules;
 
-/// Rules that are overdue by more milliseconds than this are not evaluated for the present. They
-/// wait for up to a minute while a shard cannot be read.
+/// The time by which rule groups may be overdue before they count as lagging. It allows for the
+/// minute that they may wait while a shard cannot be read.
 pub(crate) const MAX_LAG_MS: i64 = 120_000;
 
 /// The evaluator's latest report. It is empty on the other cores.
 #[derive(Clone, Default)]
 pub(crate) struct EvaluatorReport {
-    /// Since when half of the rule groups are due, or since when this core tries to become the
-    /// evaluator.
+    /// The median time at which the rule groups' next evaluations are due, or the time since which
+    /// this core tries to become the evaluator.
     pub(crate) due_ms: Option<i64>,
     pub(crate) notification_problems: Vec<String>,
     pub(crate) lagging_tenants: Vec<String>,
 }
 
 pub struct RulesHealth {
-    /// By how much most rule groups are overdue, if they are not evaluated for the present.
+    /// By how much most rule groups are overdue. `None` unless that is enough to count as lagging.
     pub lag_ms: Option<i64>,
     /// Why Alertmanagers do not get their notifications, one sentence for each.
     pub notification_problems: Vec<String>,

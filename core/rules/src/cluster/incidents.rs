@@ -10,7 +10,7 @@ use super::Rules;
 use super::document::{Kind, unpack};
 use crate::slo::THRESHOLD_METRIC;
 
-/// It is 1 while an incident goes on.
+/// The name of the metric that is 1 while an incident goes on.
 pub(crate) const INCIDENTS: &str = "INCIDENTS";
 
 impl Rules {
@@ -38,8 +38,8 @@ impl Rules {
         sources
     }
 
-    /// There is one for each service that an incident affects, so that a dashboard can select those
-    /// of its service.
+    /// The series of the metric `INCIDENTS`. There is one for each service that an incident
+    /// affects, so that a dashboard can select those of its service.
     fn incident_episodes(&self, tenant: &Tenant) -> Vec<Episode> {
         let records = self.incidents(tenant).into_iter().filter(|record| !record.is_withdrawn());
         let mut episodes = Vec::new();
@@ -63,7 +63,8 @@ impl Rules {
         episodes
     }
 
-    /// The present thresholds hold for all times, as the present rules do in a backfill.
+    /// The series of the metric with the default latency thresholds. The present thresholds apply
+    /// to all times, as the present rules do in a backfill.
     fn threshold_episodes(&self, tenant: &Tenant) -> Vec<Episode> {
         let episode = |(service, within_ms): (String, i64)| Episode {
             labels: Labels::from_pairs([(&self.options.naming.service, service)]),

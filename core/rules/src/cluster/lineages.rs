@@ -15,7 +15,7 @@ use crate::slo::THRESHOLD_METRIC;
 
 pub(crate) struct Lineages {
     tenant: Tenant,
-    /// By [`ScheduledGroup::id_of`].
+    /// The lineage of each rule, by [`ScheduledGroup::id_of`].
     rules: BTreeMap<u64, RuleLineage>,
     /// The rules that write each metric, as their rule group and their index in it.
     writers: BTreeMap<String, Vec<(Arc<ScheduledGroup>, usize)>>,
@@ -29,35 +29,43 @@ struct RuleLineage {
 }
 
 impl Lineages {
-    /// Each of the `groups` comes after those for which it waits.
+    /// Analyses the rules of a tenant. Each of the `groups` has to come after those for which it
+    /// waits.
     pub(super) fn new(tenant: &Tenant, groups: &[&Arc<ScheduledGroup>]) -> Self {
-        let mut all =
+        let mut lineages =
             Lineages { tenant: tenant.clone(), rules: BTreeMap::new(), writers: BTreeMap::new() };
         // The cluster's own alerts are about late edges, among other things.
-        let groups = groups.iter().copied().filter(|_| !tenant.is_system());
-        let rules =
-            groups.flat_map(|of| of.group.rules.iter().enumerate().map(move |rule| (of, rule)));
-        let rules = Vec::from_iter(rules);
-        for (scheduled, (index, rule)) in &rules {
-            for metric in rule.metrics() {
-                all.writers.entry(metric.into()).or_default().push((Arc::clone(scheduled), *index));
+        if tenant.is_system() {
+            return lineages;
+        }
+        for &scheduled in groups {
+            for (index, rule) in scheduled.group.rules.iter().enumerate() {
+                for metric in rule.metrics() {
+                    lineages
+                        .writers
+                        .entry(metric.into())
+                        .or_default()
+                        .push((Arc::clone(scheduled), index));
+                }
             }
         }
         // The second round is for rules that read the results of later ones.
-        for (scheduled, (_, rule)) in rules.iter().chain(&rules) {
-            all.rules.insert(scheduled.id_of(rule), all.analyse(scheduled, rule));
+        for scheduled in groups.iter().chain(groups) {
+            for rule in &scheduled.group.rules {
+                lineages.rules.insert(scheduled.id_of(rule), lineages.analyse(scheduled, rule));
+            }
         }
-        all
+        lineages
     }
 
     /// The lineage of the series that a selector reads, if the evaluator provides them.
-    pub(crate) fn of_selector(&self, selector: &[Matcher]) -> Option<Lineage> {
+    pub(crate) fn for_selector(&self, selector: &[Matcher]) -> Option<Lineage> {
         if metric_of(selector).is_some_and(|metric| [THRESHOLD_METRIC, INCIDENTS].contains(&metric))
         {
             return Some(Lineage::default());
         }
-        let lineages = self.writers_of(selector).map(|(of, rule)| {
-            let known = self.rules.get(&of.id_of(rule));
+        let lineages = self.writers_of(selector).map(|(writer, rule)| {
+            let known = self.rules.get(&writer.id_of(rule));
             known.map(|known| known.lineage.clone().selected_by(selector)).unwrap_or_default()
         });
         lineages.reduce(Lineage::union)
@@ -89,19 +97,19 @@ impl Lineages {
     ) -> impl Iterator<Item = (&'a ScheduledGroup, &'a Rule)> {
         let writers = metric_of(selector).and_then(|metric| self.writers.get(metric));
         let writers = writers.into_iter().flatten();
-        let rules = writers.map(|(of, index)| (&**of, &of.group.rules[*index]));
+        let rules = writers.map(|(writer, index)| (&**writer, &writer.group.rules[*index]));
         rules.filter(|(_, rule)| rule.may_match(selector))
     }
 
     fn analyse(&self, scheduled: &ScheduledGroup, rule: &Rule) -> RuleLineage {
         let mut input_delay_ms = None;
         let lineage = Lineage::of(&rule.query, &mut |selector| {
-            let delays = self.writers_of(selector).map(|(of, input)| {
-                let own_ms = if of.key == scheduled.key { 0 } else { of.group.interval_ms };
-                own_ms + self.input_delay_ms(of.id_of(input)).unwrap_or(0)
+            let delays = self.writers_of(selector).map(|(writer, input)| {
+                let own_ms = if writer.key == scheduled.key { 0 } else { writer.group.interval_ms };
+                own_ms + self.input_delay_ms(writer.id_of(input)).unwrap_or(0)
             });
             input_delay_ms = input_delay_ms.max(delays.max());
-            self.of_selector(selector)
+            self.for_selector(selector)
         });
         // Such a rule fails whenever it is evaluated.
         let lineage = lineage.unwrap_or_default();

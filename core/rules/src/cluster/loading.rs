@@ -55,7 +55,8 @@ impl Rules {
         loaded.catalogue.clone()
     }
 
-    /// Returns the earlier catalogue itself if the rules of no tenant have changed.
+    /// Builds the catalogue for the present metadata. Returns `earlier` itself if the rules of no
+    /// tenant have changed.
     fn update(&self, earlier: &Arc<Catalogue>, state: &ClusterMetadata) -> Arc<Catalogue> {
         let mut parsed = None;
         let mut by_tenant = BTreeMap::new();
@@ -76,16 +77,18 @@ impl Rules {
     }
 
     fn sources(&self, state: &ClusterMetadata) -> BTreeMap<Tenant, Sources> {
-        let mut all = BTreeMap::<Tenant, Sources>::new();
+        let mut by_tenant = BTreeMap::<Tenant, Sources>::new();
         let with_alerts = self.options.builtin_alerts.iter().map(|(tenant, _)| tenant.clone());
-        all.extend(with_alerts.chain([Tenant::default()]).map(|of| (of, Sources::default())));
+        by_tenant.extend(
+            with_alerts.chain([Tenant::default()]).map(|tenant| (tenant, Sources::default())),
+        );
         for (tenant, spec) in &state.tenant_registry.tenants {
-            all.entry(tenant.clone()).or_default().names.clone_from(&spec.metrics.names);
+            by_tenant.entry(tenant.clone()).or_default().names.clone_from(&spec.metrics.names);
         }
         for (tenant, name, file) in Kind::File.all(&state.rule_files) {
-            all.entry(tenant).or_default().files.insert(name.into(), file.clone());
+            by_tenant.entry(tenant).or_default().files.insert(name.into(), file.clone());
         }
-        all
+        by_tenant
     }
 
     /// The texts of a tenant's rule files, the built-in ones included, or why they cannot be read.
@@ -110,7 +113,9 @@ impl Rules {
             });
             texts.insert(SLO_FILE.into(), rules);
         }
-        if let Some((_, text)) = self.options.builtin_alerts.as_ref().filter(|of| of.0 == *tenant) {
+        if let Some((owner, text)) = &self.options.builtin_alerts
+            && owner == tenant
+        {
             texts.insert(BUILTIN_ALERTS_FILE.into(), Ok((*text).into()));
         }
         texts
@@ -156,10 +161,12 @@ fn load(
 
 fn parse(name: &str, text: &str) -> Result<Vec<Arc<RuleGroup>>, InvalidFile> {
     let mut groups = parse_file(name, text)?;
-    for group in groups.iter_mut().filter(|_| name == SLO_FILE) {
-        group.is_silent = group.name == slo::SILENT_GROUP;
-        for rule in &mut group.rules {
-            rule.parsed = ParsedQuery::new(&rule.query).ok();
+    if name == SLO_FILE {
+        for group in &mut groups {
+            group.is_silent = group.name == slo::SILENT_GROUP;
+            for rule in &mut group.rules {
+                rule.parsed = ParsedQuery::new(&rule.query).ok();
+            }
         }
     }
     Ok(groups.into_iter().map(Arc::new).collect())

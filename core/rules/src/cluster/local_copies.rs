@@ -16,8 +16,8 @@ use super::{Rules, RulesError, SLO_FILE, THRESHOLDS_FILE};
 use crate::definition::{Rule, RuleGroup};
 
 impl Rules {
-    /// The objectives of some tenants, and their rule groups with `on_edges`. `None` if they still
-    /// have the `known_version`.
+    /// The rules that an edge's local copy evaluates for `tenants`: their objectives, and their
+    /// rule groups with `on_edges`. `None` if the rules still have the `known_version`.
     pub fn for_local_copy(
         &self,
         tenants: &BTreeSet<Tenant>,
@@ -26,7 +26,8 @@ impl Rules {
         // The catalogue is read after this, so that the rules are not older than their version.
         let stored = self.cluster.metadata().rule_files.clone();
         let mut hasher = Xxh3::new();
-        for (tenant, name, file) in Kind::File.all(&stored).filter(|(of, ..)| tenants.contains(of))
+        for (tenant, name, file) in
+            Kind::File.all(&stored).filter(|(owner, ..)| tenants.contains(owner))
         {
             hasher.update(Kind::File.key(&tenant, name).as_bytes());
             hasher.update(file);
@@ -58,7 +59,7 @@ impl Rules {
     /// Replaces all rule files of a local copy.
     pub async fn replace_with(&self, rules: &CopyRules) -> Result<(), RulesError> {
         let stored = self.cluster.metadata().rule_files.clone();
-        let mut files = DocumentChanges::from_iter(stored.keys().map(|key| (key.clone(), None)));
+        let mut files: DocumentChanges = stored.keys().map(|key| (key.clone(), None)).collect();
         files.extend(rules.files.iter().map(|(key, file)| (key[..].into(), Some(file.clone()))));
         files.retain(|key, file| stored.get(key) != file.as_ref());
         if files.is_empty() {
@@ -85,10 +86,12 @@ fn groups_for_edges<'a>(
 ) -> BTreeMap<&'a str, Vec<Value>> {
     let mut inputs = BTreeSet::new();
     let mut files = BTreeMap::<_, Vec<_>>::new();
-    for of in catalogue.in_order_of_inputs(tenant).into_iter().rev() {
-        if of.file != SLO_FILE && (of.group.on_edges || inputs.contains(&of.key)) {
-            inputs.extend(&of.inputs);
-            files.entry(&*of.file).or_default().insert(0, group_to_json(&of.group));
+    for scheduled in catalogue.in_order_of_inputs(tenant).into_iter().rev() {
+        if scheduled.file != SLO_FILE
+            && (scheduled.group.on_edges || inputs.contains(&scheduled.key))
+        {
+            inputs.extend(&scheduled.inputs);
+            files.entry(&*scheduled.file).or_default().insert(0, group_to_json(&scheduled.group));
         }
     }
     files
@@ -101,7 +104,7 @@ fn group_to_json(group: &RuleGroup) -> Value {
         "interval": format!("{}ms", group.interval_ms),
         "query_offset": format!("{}ms", group.query_offset_ms),
         "limit": group.limit,
-        "rules": Vec::from_iter(rules.map(rule_to_json)),
+        "rules": rules.map(rule_to_json).collect::<Vec<_>>(),
     })
 }
 
@@ -116,6 +119,6 @@ fn rule_to_json(Rule { name, query, labels, alerting, .. }: &Rule) -> Value {
         "for": format!("{}ms", alerting.pending_ms),
         "keep_firing_for": format!("{}ms", alerting.keep_firing_ms),
         "labels": labels,
-        "annotations": BTreeMap::from_iter(annotations),
+        "annotations": annotations.collect::<BTreeMap<_, _>>(),
     })
 }

@@ -44,8 +44,8 @@ use crate::evaluation::{GroupState, RuleState, WrapQuery};
 use crate::slo::{self, Objectives, Thresholds};
 use crate::template::External;
 
-/// The file that is made of a tenant's objectives. The document of this name holds the objectives
-/// themselves.
+/// The name of the rule file that is generated from a tenant's objectives. The document of this
+/// name holds the objectives themselves.
 pub(crate) const SLO_FILE: &str = "built-in/slo";
 /// The document with the thresholds that the evaluator has derived for a tenant. It is no rule
 /// file.
@@ -58,10 +58,10 @@ pub struct Options {
     pub external: External,
     /// The rule file about the cluster itself, with the tenant that has the cluster's own metrics.
     pub builtin_alerts: Option<(Tenant, &'static str)>,
-    /// The queries of rules and the reads of backfills and remote write that run at the same time.
-    /// The queries of dashboards have a limit of their own.
+    /// The number of rule queries, and reads of backfills and remote write, that may run at the
+    /// same time. The queries of dashboards have a limit of their own.
     pub slots: usize,
-    /// The number of points that one of them may have.
+    /// The number of points that one query or read of the evaluator may have.
     pub max_points: usize,
     /// The memory in which the searches for incidents of all tenants keep their state.
     pub incidents_bytes: usize,
@@ -104,7 +104,7 @@ pub enum RulesError {
     Invalid(String),
     #[error("{0}")]
     NotFound(String),
-    /// A document that another release has written.
+    /// A stored document cannot be read, because another release has written it.
     #[error("{0}")]
     Unreadable(String),
     #[error(transparent)]
@@ -131,14 +131,17 @@ pub struct GroupStatus {
     pub state: GroupState,
 }
 
+/// The rules, objectives, backfills and incidents of all tenants, as any core reads and changes
+/// them.
 pub struct Rules {
     pub(crate) cluster: Cluster,
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) report: Mutex<health::EvaluatorReport>,
     catalogue: Mutex<loading::Loaded>,
-    /// See [`Rules::turn_of`].
-    turns: Mutex<BTreeMap<Tenant, Arc<tokio::sync::Mutex<()>>>>,
+    /// The lock of each tenant that serializes the changes of its rules on this core. See
+    /// [`Rules::lock_changes`].
+    change_locks: Mutex<BTreeMap<Tenant, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl Rules {
@@ -149,7 +152,7 @@ impl Rules {
             clock,
             report: Mutex::default(),
             catalogue: Mutex::default(),
-            turns: Mutex::default(),
+            change_locks: Mutex::default(),
         })
     }
 
@@ -164,16 +167,17 @@ impl Rules {
         &self.options.slow_queries
     }
 
-    /// Tells queries from which selectors the rules compute a series.
+    /// Returns the callback that tells queries from which selectors the rules compute a series.
     pub fn recorded_from(self: &Arc<Self>) -> RecordedFrom {
         let rules = self.clone();
         Arc::new(move |tenant, selector| {
-            let lineage = rules.catalogue().lineages(tenant).of_selector(selector)?;
+            let lineage = rules.catalogue().lineages(tenant).for_selector(selector)?;
             Some(lineage.sources.into_iter().map(|source| source.matchers).collect())
         })
     }
 
-    /// Tells queries which edges the recorded series of a tenant lack.
+    /// Returns the callback that tells queries which edges' data the recorded series of a tenant
+    /// lack.
     pub fn unhealed_outages(self: &Arc<Self>) -> UnhealedOutages {
         let rules = self.clone();
         Arc::new(move |tenant| {
@@ -190,9 +194,9 @@ impl Rules {
         author: Author,
         files: Vec<FileChange>,
     ) -> Result<(), RulesError> {
-        let _turn = self.turn_of(tenant).await?;
-        let texts = files.iter().map(|file| (&*file.name, Some(&*file.text)));
-        self.check_limits(tenant, author, &Vec::from_iter(texts))?;
+        let _guard = self.lock_changes(tenant).await?;
+        let texts: Vec<_> = files.iter().map(|file| (&*file.name, Some(&*file.text))).collect();
+        self.check_limits(tenant, author, &texts)?;
         self.put_files(self.checked(tenant, files, false)?).await
     }
 
@@ -217,11 +221,13 @@ impl Rules {
         files: Vec<FileChange>,
         is_configured: bool,
     ) -> Result<DocumentChanges, RulesError> {
-        files.iter().try_for_each(|file| check_name(&file.name))?;
+        for file in &files {
+            check_name(&file.name)?;
+        }
         let parsed = files.iter().map(|file| parse_file(&file.name, &file.text));
         let mut is_for_edges = false;
         let mut invalid = Vec::new();
-        for groups in off_runtime(|| Vec::from_iter(parsed)) {
+        for groups in off_runtime(|| parsed.collect::<Vec<_>>()) {
             match groups {
                 Ok(groups) => is_for_edges |= groups.iter().any(|group| group.on_edges),
                 Err(error) => invalid.push(error),
@@ -261,12 +267,14 @@ impl Rules {
         author: Author,
         names: &[String],
     ) -> Result<(), RulesError> {
-        names.iter().try_for_each(|name| check_name(name))?;
-        let _turn = self.turn_of(tenant).await?;
+        for name in names {
+            check_name(name)?;
+        }
+        let _guard = self.lock_changes(tenant).await?;
         self.check_limits(
             tenant,
             author,
-            &Vec::from_iter(names.iter().map(|name| (&**name, None))),
+            &names.iter().map(|name| (&**name, None)).collect::<Vec<_>>(),
         )?;
         for name in names {
             if !self.cluster.metadata().rule_files.contains_key(&Kind::File.key(tenant, name)) {
@@ -280,7 +288,7 @@ impl Rules {
     /// Deletes all files and the objectives of a tenant.
     pub async fn delete_all(&self, tenant: &Tenant) -> Result<(), RulesError> {
         let files = self.cluster.metadata().rule_files.clone();
-        let own = Kind::File.all(&files).filter(|(of, ..)| of == tenant);
+        let own = Kind::File.all(&files).filter(|(owner, ..)| owner == tenant);
         self.put_files(own.map(|(_, name, _)| (Kind::File.key(tenant, name), None)).collect()).await
     }
 
@@ -301,7 +309,7 @@ impl Rules {
         author: Author,
         text: String,
     ) -> Result<(), RulesError> {
-        let _turn = self.turn_of(tenant).await?;
+        let _guard = self.lock_changes(tenant).await?;
         self.check_limits(tenant, author, &[(SLO_FILE, Some(&text))])?;
         let objectives =
             Objectives::parse(&text).map_err(|mistake| RulesError::Invalid(mistake.to_string()))?;
@@ -311,7 +319,8 @@ impl Rules {
         self.put_files([(Kind::File.key(tenant, SLO_FILE), Some(file))].into()).await
     }
 
-    /// The text that was applied. It is empty while the defaults hold.
+    /// The text of a tenant's objectives as it was applied. It is empty while the defaults are in
+    /// effect.
     pub fn objectives_text(&self, tenant: &Tenant) -> Result<String, RulesError> {
         let files = self.cluster.metadata().rule_files.clone();
         let Some(file) = files.get(&Kind::File.key(tenant, SLO_FILE)) else {
@@ -320,7 +329,7 @@ impl Rules {
         unpack::<StoredFile>(file).map(|file| file.text).map_err(unreadable_objectives)
     }
 
-    /// The objectives of a tenant.
+    /// The objectives of a tenant, with the default thresholds that the evaluator has derived.
     pub fn objectives(&self, tenant: &Tenant) -> Result<Objectives, RulesError> {
         let given =
             Objectives::parse(&self.objectives_text(tenant)?).map_err(unreadable_objectives)?;
@@ -362,8 +371,11 @@ impl Rules {
 
     /// A sentence for each rule file and backfill of one tenant that cannot be read.
     pub fn unreadable(&self, tenant: &Tenant) -> Vec<String> {
-        let all = self.all_unreadable().into_iter();
-        all.filter(|(of, _)| of == tenant).map(|(_, sentence)| sentence).collect()
+        self.all_unreadable()
+            .into_iter()
+            .filter(|(owner, _)| owner == tenant)
+            .map(|(_, sentence)| sentence)
+            .collect()
     }
 
     /// The rule groups of a tenant, in the order of their files.
@@ -393,8 +405,8 @@ impl Rules {
     pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
         let book = self.cluster.rule_states();
         let own = [Kind::Backfill, Kind::Healing].map(|kind| kind.for_tenant(&book.states, tenant));
-        let own = own.into_iter().flatten().filter_map(|backfill| unpack(backfill).ok());
-        let mut own = Vec::<Backfill>::from_iter(own);
+        let mut own: Vec<Backfill> =
+            own.into_iter().flatten().filter_map(|backfill| unpack(backfill).ok()).collect();
         own.sort_by_key(|backfill| backfill.ordered_ms);
         own
     }
@@ -405,7 +417,8 @@ impl Rules {
         saved.and_then(|saved| unpack(&saved).ok()).unwrap_or_default()
     }
 
-    /// The backfill that is healing outages for a tenant. It has no outages if there is none.
+    /// The backfill that is healing outages for a tenant. If there is none, this returns an empty
+    /// one without outages.
     pub(crate) fn healing(&self, tenant: &Tenant) -> Backfill {
         let saved = self.cluster.rule_states().states.get(&Kind::Healing.key(tenant, "")).cloned();
         let order = saved.and_then(|saved| unpack::<Backfill>(&saved).ok());
@@ -428,7 +441,11 @@ impl Rules {
         self.cluster.change(MetadataCommand::Barrier).await?;
         let catalogue = self.catalogue();
         let ordered_ms = self.clock.now_ms();
-        if !catalogue.groups_of(tenant).iter().any(|of| filter.rules(of).next().is_some()) {
+        if !catalogue
+            .groups_of(tenant)
+            .iter()
+            .any(|scheduled| filter.rules(scheduled).next().is_some())
+        {
             return Err(RulesError::NotFound(
                 "no recording rule has these names: see 'tributary ctl rule list'".into(),
             ));
@@ -450,7 +467,7 @@ impl Rules {
         Ok(backfill)
     }
 
-    /// A rule group that was never evaluated has the default state.
+    /// The saved state of a rule group. One that was never evaluated has the default state.
     pub(crate) fn saved_state(
         &self,
         scheduled: &ScheduledGroup,
@@ -468,7 +485,8 @@ impl Rules {
     }
 }
 
-/// Thresholds that cannot be read are derived again.
+/// Reads a tenant's derived latency thresholds. If they cannot be read, the result is empty, and
+/// the evaluator derives them again.
 fn thresholds(files: &Documents, tenant: &Tenant) -> Thresholds {
     let document = files.get(&Kind::File.key(tenant, THRESHOLDS_FILE));
     document.and_then(|document| unpack(document).ok()).unwrap_or_default()

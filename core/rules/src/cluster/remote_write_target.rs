@@ -13,30 +13,30 @@ use tributary_store::Matcher;
 /// A server that gets some of a tenant's series.
 #[derive(Clone)]
 pub struct RemoteWriteTarget {
-    /// The name under which its position is saved.
+    /// The name under which the target's position is saved.
     pub name: String,
     pub tenant: Tenant,
     pub selectors: Vec<Vec<Matcher>>,
     pub version: Version,
-    /// How long samples have to arrive before their time is sent.
+    /// How far sending stays behind the present, so that samples have time to arrive.
     pub delay: Duration,
-    /// How long a lagging edge or rule group holds the target up.
+    /// The longest time for which the target waits for a lagging edge or rule group.
     pub max_wait: Duration,
-    /// Unless this is zero, each sample is sent a second time, this long after the server has
-    /// acknowledged it.
+    /// The time after the server's acknowledgement at which each sample is sent a second time. Zero
+    /// turns this off.
     pub resend: Duration,
     pub client: Arc<dyn RemoteWriteClient>,
 }
 
-/// How far a target is.
+/// The saved progress of a remote write target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TargetPosition {
-    /// All samples up to this time were sent.
+    /// The time up to which all samples were sent.
     pub(crate) sent_ms: i64,
     /// The end of the chunk that is being sent, with the last of its series that the target has.
-    /// They are sent in the order of their labels.
+    /// The series are sent in the order of their labels. `None` between two chunks.
     pub(crate) chunk: Option<(i64, Option<Labels>)>,
-    /// The samples up to this time were also sent for the second time, if the target has `resend`.
+    /// The time up to which samples were also sent for the second time, if the target has `resend`.
     pub(crate) settled_ms: i64,
     /// The end of a chunk that was given up after it had begun, so that the target may have any of
     /// the samples before it.
@@ -45,6 +45,7 @@ pub(crate) struct TargetPosition {
 
 #[async_trait]
 pub trait RemoteWriteClient: Send + Sync {
-    /// Sends one request. The body is compressed, and has that many samples.
+    /// Sends one remote write request. `body` is compressed, and `samples` is the number of samples
+    /// in it.
     async fn send(&self, body: Bytes, samples: u64) -> Outcome;
 }

@@ -5,7 +5,7 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Takeover {
     pub from_ms: i64,
-    /// `i64::MAX` while the edge is cut off.
+    /// When the edge reached its cores again, or `i64::MAX` while it is cut off.
     pub until_ms: i64,
 }
 
@@ -14,7 +14,7 @@ impl Takeover {
         self.until_ms == i64::MAX
     }
 
-    /// Whether the edge notifies an alert that fires in this period.
+    /// Whether the edge notifies an alert that fires from `starts_ms` to `ends_ms`.
     pub(crate) fn includes(self, starts_ms: i64, ends_ms: i64) -> bool {
         starts_ms <= self.until_ms && ends_ms >= self.from_ms
     }

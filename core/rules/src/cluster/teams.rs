@@ -17,9 +17,9 @@ use super::{FileChange, Rules, RulesError, SLO_FILE, THRESHOLDS_FILE, no_file};
 use crate::definition::{RuleGroup, RulerGroup, parse_file};
 use crate::slo::{self, Objectives};
 
-/// Each evaluation of a rule group is a Raft entry.
+/// The shortest interval that a team may give a rule group. Each evaluation is a Raft entry.
 const LEAST_INTERVAL_MS: i64 = 10_000;
-/// How often a change of one rule group starts again because its file has changed on another core.
+/// The number of attempts to change one rule group while other cores keep changing its file.
 const ATTEMPTS: usize = 10;
 
 /// Who changes rules.
@@ -85,7 +85,7 @@ impl Rules {
     ) -> Result<(), RulesError> {
         self.check_level(Levels::RULES_OF_TEAMS, "changes by the ruler API")?;
         super::check_name(name)?;
-        let _turn = self.turn_of(tenant).await?;
+        let _guard = self.lock_changes(tenant).await?;
         let key = Kind::File.key(tenant, name);
         let mut attempts = 0;
         loop {
@@ -113,16 +113,21 @@ impl Rules {
         }
     }
 
-    /// Waits until this core has all earlier changes of a tenant's rules, and makes no other.
-    pub(super) async fn turn_of(&self, tenant: &Tenant) -> Result<impl Send + use<>, RulesError> {
-        let lock = Arc::clone(self.turns.lock().entry(tenant.clone()).or_default());
-        let turn = lock.lock_owned().await;
+    /// Locks out other changes of a tenant's rules on this core until the guard is dropped, and
+    /// waits until this core has applied all earlier changes.
+    pub(super) async fn lock_changes(
+        &self,
+        tenant: &Tenant,
+    ) -> Result<impl Send + use<>, RulesError> {
+        let lock = Arc::clone(self.change_locks.lock().entry(tenant.clone()).or_default());
+        let guard = lock.lock_owned().await;
         self.cluster.change(MetadataCommand::Barrier).await?;
-        Ok(turn)
+        Ok(guard)
     }
 
-    /// Checks what a tenant would have after a team's change. `None` deletes a file. A change that
-    /// exceeds a limit by less than before is allowed.
+    /// Checks a team's changes against the tenant's limits. Each change is the name of a file with
+    /// its new text, or `None` to delete it. A change that exceeds a limit by less than before is
+    /// allowed.
     pub(super) fn check_limits(
         &self,
         tenant: &Tenant,
@@ -134,7 +139,8 @@ impl Rules {
         }
         let limits = self.cluster.metadata().tenant_registry.limits(tenant);
         let stored = self.stored_files(tenant);
-        let before = BTreeMap::from_iter(stored.iter().map(|(name, file)| (&**name, &*file.text)));
+        let before: BTreeMap<_, _> =
+            stored.iter().map(|(name, file)| (&**name, &*file.text)).collect();
         let mut after = before.clone();
         let mut names = BTreeSet::new();
         for (name, text) in changes {
@@ -162,9 +168,8 @@ impl Rules {
 
         let catalogue = self.catalogue();
         let own = catalogue.files_of(tenant).iter();
-        let mut rules = BTreeMap::from_iter(
-            own.map(|file| (&*file.name, count(file.groups.iter().map(Arc::as_ref)))),
-        );
+        let mut rules: BTreeMap<_, _> =
+            own.map(|file| (&*file.name, count(file.groups.iter().map(Arc::as_ref)))).collect();
         let rules_before = rules.values().sum();
         for (name, text) in changes {
             let Some(text) = text else {
@@ -183,24 +188,28 @@ impl Rules {
         Ok(check(Limit::RULES.set_to(limits.rules), rules_before, rules.values().sum())?)
     }
 
-    /// A text with mistakes has none. The change that follows reports them.
+    /// The rule groups in the text of a file. A text with mistakes has none, and the change that
+    /// follows reports the mistakes.
     fn groups_in(&self, name: &str, text: &str) -> Vec<RuleGroup> {
         if name != SLO_FILE {
             return parse_file(name, text).unwrap_or_default();
         }
-        let rules = Objectives::parse(text).map(|of| slo::rule_file(&of, &self.options.naming));
+        let rules = Objectives::parse(text)
+            .map(|objectives| slo::rule_file(&objectives, &self.options.naming));
         parse_file(name, &rules.unwrap_or_default()).unwrap_or_default()
     }
 
     fn stored_files(&self, tenant: &Tenant) -> BTreeMap<String, StoredFile> {
         let files = self.cluster.metadata().rule_files.clone();
-        let own =
-            Kind::File.all(&files).filter(|(of, name, _)| of == tenant && *name != THRESHOLDS_FILE);
+        let own = Kind::File
+            .all(&files)
+            .filter(|(owner, name, _)| owner == tenant && *name != THRESHOLDS_FILE);
         own.filter_map(|(_, name, file)| Some((name.to_owned(), unpack(file).ok()?))).collect()
     }
 }
 
-/// A rule group or a file without rules has a cost too, so it counts as one.
+/// The number of rules in a file, for the tenant's limit. A rule group or a file without rules has
+/// a cost too, so it counts as one.
 fn count<'a>(groups: impl Iterator<Item = &'a RuleGroup>) -> usize {
     groups.map(|group| group.rules.len().max(1)).sum::<usize>().max(1)
 }

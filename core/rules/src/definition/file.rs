@@ -17,7 +17,7 @@ use crate::template::Template;
 
 /// The interval of a rule group that names none.
 const USUAL_INTERVAL_MS: i64 = 60_000;
-/// Each evaluation is an entry in the cluster's log.
+/// The shortest interval of a rule group. Each evaluation is an entry in the cluster's Raft log.
 const LEAST_INTERVAL_MS: i64 = 1_000;
 
 #[derive(Debug, Error)]
@@ -27,18 +27,19 @@ pub struct InvalidFile {
     pub mistakes: Vec<String>,
 }
 
-/// `file` is the name in errors.
+/// Parses and checks the text of a rule file. `file` is the name that errors show.
 pub fn parse_file(file: &str, text: &str) -> Result<Vec<RuleGroup>, InvalidFile> {
     let invalid = |mistakes| InvalidFile { file: file.into(), mistakes };
     let documents = read_documents(text).map_err(|mistake| invalid(vec![mistake.to_string()]))?;
     let mut checker = Checker::default();
-    let mut groups =
-        Vec::from_iter(documents.into_iter().flat_map(|fields| checker.document(fields)));
+    let mut groups: Vec<_> =
+        documents.into_iter().flat_map(|fields| checker.document(fields)).collect();
     number_repeated(groups.iter_mut().map(|group| &mut group.name));
     if checker.mistakes.is_empty() { Ok(groups) } else { Err(invalid(checker.mistakes)) }
 }
 
-/// Resources may repeat each other's names, but a name identifies the state of its rule group.
+/// Makes the names of rule groups unique: a second `g` becomes `g (2)`. Kubernetes resources may
+/// repeat each other's names, but a name identifies the state of its rule group.
 pub(super) fn number_repeated<'a>(names: impl Iterator<Item = &'a mut String>) {
     let mut uses = BTreeMap::<String, usize>::new();
     for name in names {
@@ -79,7 +80,7 @@ impl Checker {
         let spec = fields.spec.unwrap_or_default();
         self.unknown(&spec.unknown, SpecFields::FIELDS);
         let own = fields.groups.into_iter().chain(spec.groups).flatten();
-        let mut groups = Vec::from_iter(own.map(|group| self.group(group)));
+        let mut groups: Vec<_> = own.map(|group| self.group(group)).collect();
         groups.extend(fields.items.into_iter().flatten().flat_map(|item| self.document(item)));
         groups
     }
@@ -279,7 +280,7 @@ groups:
         );
         let groups = parse_file("rules.yml", &text).expect("valid");
         assert_eq!(
-            Vec::from_iter(groups.iter().map(|group| &*group.name)),
+            groups.iter().map(|group| &*group.name).collect::<Vec<_>>(),
             ["first", "g", "g (2)"]
         );
         assert_eq!(
@@ -307,7 +308,7 @@ groups:
         let groups = parse_file("rules.yml", text).expect("valid");
         let rule = &groups[0].rules[0];
         assert_eq!(
-            (&*rule.query, Vec::from_iter(rule.labels.values().cloned())),
+            (&*rule.query, rule.labels.values().cloned().collect::<Vec<_>>()),
             ("0.10", ["no", "1.50", ""].map(String::from).into())
         );
         assert!(parse_file("empty.yml", "# nothing\n").expect("valid").is_empty());

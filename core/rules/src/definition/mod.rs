@@ -17,7 +17,7 @@ pub use self::yaml::YamlError;
 pub(crate) use self::yaml::read_yaml;
 use crate::template::Template;
 
-/// The metrics that alerting rules write.
+/// The name of the metric that alerting rules write for each pending or firing alert.
 pub(crate) const ALERTS: &str = "ALERTS";
 pub(crate) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
 pub(crate) const ALERT_NAME: &str = "alertname";
@@ -27,14 +27,14 @@ pub(crate) const ALERT_STATE: &str = "alertstate";
 pub struct RuleGroup {
     pub name: String,
     pub interval_ms: i64,
-    /// How long after each timestamp it is evaluated.
+    /// How long after each timestamp the rule group is evaluated for it.
     pub query_offset_ms: i64,
     /// The number of series or alerts above which a rule fails. Zero means no limit.
     pub limit: usize,
-    /// Whether the edges that keep a local copy evaluate it too.
+    /// Whether the edges that keep a local copy evaluate the rule group too.
     pub on_edges: bool,
     pub rules: Vec<Rule>,
-    /// Whether its alerts only show in the API, and are not sent.
+    /// Whether the rule group's alerts only show in the API, and are not sent.
     pub is_silent: bool,
 }
 
@@ -44,7 +44,7 @@ pub struct Rule {
     pub query: String,
     /// The rule's labels, merged with those of its rule group. An empty value removes a label.
     pub labels: BTreeMap<String, String>,
-    /// `None` for a recording rule.
+    /// The settings of an alerting rule. `None` for a recording rule.
     pub alerting: Option<Alerting>,
     /// Identifies the rule within its rule group, also after its query or its position has changed.
     pub(crate) id: u64,
@@ -54,7 +54,7 @@ pub struct Rule {
 }
 
 pub struct Alerting {
-    /// The field `for`.
+    /// How long an alert stays pending before it fires: the rule's field `for`.
     pub pending_ms: i64,
     pub keep_firing_ms: i64,
     pub annotations: Vec<(String, Template)>,
@@ -62,7 +62,7 @@ pub struct Alerting {
 }
 
 impl RuleGroup {
-    /// The latest timestamp that is not after a time.
+    /// The latest timestamp of the rule group, a multiple of its interval, at or before `time_ms`.
     pub(crate) fn timestamp_at(&self, time_ms: i64) -> i64 {
         time_ms - time_ms.rem_euclid(self.interval_ms)
     }
@@ -116,7 +116,9 @@ impl Rule {
     /// The labels under which a recording rule writes a series of its result.
     pub(crate) fn recorded(&self, mut labels: Labels) -> Labels {
         labels.set(METRIC_NAME, &self.name);
-        self.labels.iter().for_each(|(name, value)| labels.set(name, value));
+        for (name, value) in &self.labels {
+            labels.set(name, value);
+        }
         labels
     }
 }

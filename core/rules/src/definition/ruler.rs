@@ -62,7 +62,7 @@ impl RulerGroup {
     /// The rule groups of a stored file.
     pub(crate) fn all_in(file: &str) -> Result<Vec<Self>, YamlError> {
         let documents = read_documents(file)?.into_iter();
-        let mut groups = Vec::from_iter(documents.flat_map(Document::into_groups));
+        let mut groups: Vec<_> = documents.flat_map(Document::into_groups).collect();
         number_repeated(groups.iter_mut().map(|group| &mut group.name));
         Ok(groups)
     }

@@ -113,9 +113,9 @@ pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError>
 /// Reads all documents of a text that are not empty.
 pub(super) fn read_documents<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, YamlError> {
     serde_saphyr::from_multiple(text).map_err(|error| {
-        let has_several =
-            serde_saphyr::from_multiple::<IgnoredAny>(text).is_ok_and(|all| all.len() > 1);
-        // Only this way tells the path to the mistake.
+        let has_several = serde_saphyr::from_multiple::<IgnoredAny>(text)
+            .is_ok_and(|documents| documents.len() > 1);
+        // Only `read_yaml` reports the path to the mistake.
         let with_path = if has_several { None } else { read_yaml::<T>(text).err() };
         with_path.unwrap_or_else(|| {
             YamlError(error.without_snippet().render_with_formatter(&UserMessageFormatter))

@@ -29,7 +29,8 @@ pub struct Alert {
     pub active_ms: i64,
     /// The time since which the alert fires only because of `keep_firing_for`.
     pub keep_firing_since_ms: Option<i64>,
-    /// When this evaluator sent the alert last. `None` if it has changed since.
+    /// When this evaluator last sent the alert. `None` if it has not been sent since its last
+    /// change.
     pub(crate) sent_ms: Option<i64>,
 }
 
@@ -114,7 +115,8 @@ impl Alert {
         };
     }
 
-    /// Returns whether the alert still exists.
+    /// Advances an alert that the rule no longer finds. If `is_held`, it keeps its phase. Returns
+    /// whether the alert still exists.
     fn advance_without_result(&mut self, rule: &Alerting, now_ms: i64, is_held: bool) -> bool {
         match self.phase {
             AlertPhase::Resolved { resolved_ms, .. } => {
@@ -145,8 +147,9 @@ impl Alert {
     }
 }
 
-/// Brings the alerts of a rule to the next timestamp, at which the rule has `found` these. Of the
-/// others, those that are held stay as they are.
+/// Advances the alerts of a rule to the next timestamp. `found` has the alerts that the rule's
+/// query has returned for it. An alert that is not among them stays as it is if `is_held` accepts
+/// it.
 pub(super) fn advance(
     alerts: &mut Vec<Alert>,
     mut found: BTreeMap<Labels, Alert>,
@@ -155,7 +158,8 @@ pub(super) fn advance(
     is_held: impl Fn(&Alert) -> bool,
 ) {
     alerts.retain_mut(|alert| {
-        let Some(result) = alert.state().and_then(|_| found.remove(&alert.labels)) else {
+        let result = if alert.state().is_some() { found.remove(&alert.labels) } else { None };
+        let Some(result) = result else {
             return alert.advance_without_result(rule, now_ms, is_held(alert));
         };
         let late_edges = alert.annotations.remove(LATE_EDGES).unwrap_or_default();
@@ -172,7 +176,8 @@ pub(super) fn advance(
     // A resolved alert ends when the next one with its labels begins. While that is pending, it
     // stays until it has been sent once.
     let active = alerts.iter().filter(|alert| alert.state().is_some());
-    let firing = BTreeMap::from_iter(active.map(|alert| (alert.labels.clone(), alert.is_firing())));
+    let firing: BTreeMap<_, _> =
+        active.map(|alert| (alert.labels.clone(), alert.is_firing())).collect();
     alerts.retain(|alert| {
         let is_unsent = |is_firing: &bool| !is_firing && alert.sent_ms.is_none();
         alert.state().is_some() || firing.get(&alert.labels).is_none_or(is_unsent)
@@ -207,7 +212,7 @@ mod tests {
             let alert = Alert::new(Labels::default(), Labels::default(), 1.0, now_ms);
             let found = is_found.then_some((Labels::default(), alert)).into_iter().collect();
             advance(alerts, found, rule, now_ms, |_| false);
-            Vec::from_iter(alerts.iter().map(Alert::state))
+            alerts.iter().map(Alert::state).collect::<Vec<_>>()
         };
         let mut alerts = Vec::new();
         step(&mut alerts, 0, true);

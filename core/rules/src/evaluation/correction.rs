@@ -8,11 +8,11 @@ use super::alert::{Alert, AlertPhase, LATE_EDGES};
 use super::state::RuleState;
 use crate::duration::format_duration;
 
-/// The label of an alert that had ended before its data arrived. It has the time at which the alert
-/// would have fired, so that an Alertmanager takes each for a new one.
+/// The label of an alert that had ended before its data arrived. Its value is the time at which the
+/// alert would have fired, so that an Alertmanager treats each such alert as a new one.
 const PAST: &str = "past";
-/// An Alertmanager drops an alert that has ended before it was sent to a receiver. So a past alert
-/// fires for this long, which is twice the default `group_interval`.
+/// The time for which a past alert fires, which is twice the default `group_interval`. An
+/// Alertmanager drops an alert that has ended before it was sent to a receiver.
 const PAST_FIRES_FOR_MS: i64 = 10 * 60_000;
 /// The most past alerts that a rule has at a time.
 const MAX_PAST_ALERTS: usize = 1000;
@@ -22,20 +22,21 @@ const MAX_PAST_ALERTS: usize = 1000;
 pub(crate) struct Correction {
     /// The resolved alerts that have not fired at their time.
     pub(crate) past: Vec<Alert>,
-    /// `None` until the evaluation has reached the present.
+    /// The alerts that should be active now. `None` until the evaluation has reached the present.
     pub(crate) present: Option<PresentAlerts>,
 }
 
 #[derive(Debug)]
 pub(crate) struct PresentAlerts {
-    /// The time of the last evaluation, by which alerts go.
+    /// The time of the last evaluation, including the rule group's query offset.
     pub(crate) time_ms: i64,
     /// The pending and firing alerts, each with whether it has fired at its time.
     pub(crate) active: Vec<(Alert, bool)>,
 }
 
 impl Correction {
-    /// Failures that were over by `since_ms` get no past alert.
+    /// Applies the correction to the alerts of a rule. Failures that were over by `since_ms` get no
+    /// past alert.
     pub(crate) fn apply(self, state: &mut RuleState, since_ms: i64, now_ms: i64) {
         if let Some(present) = self.present {
             present.apply(&mut state.alerts, now_ms);
@@ -51,8 +52,8 @@ impl Correction {
 
 impl PresentAlerts {
     fn apply(self, alerts: &mut Vec<Alert>, now_ms: i64) {
-        let by_labels = self.active.into_iter().map(|active| (active.0.labels.clone(), active));
-        let mut correct = BTreeMap::from_iter(by_labels);
+        let mut correct: BTreeMap<_, _> =
+            self.active.into_iter().map(|active| (active.0.labels.clone(), active)).collect();
         for alert in alerts.iter_mut().filter(|alert| alert.state().is_some()) {
             match (correct.remove(&alert.labels), alert.phase) {
                 (Some((correct, _)), phase) => {

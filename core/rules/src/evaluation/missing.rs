@@ -32,13 +32,13 @@ pub(crate) struct LateEdge {
 }
 
 impl MissingData {
-    /// The names of the edges that are missing at a timestamp. With `alert`, only of those that feed
-    /// an alert with these labels.
+    /// The names of the edges whose data is missing at a timestamp. With `alert`, only the edges
+    /// that feed an alert with these labels are named.
     pub(super) fn edge_names(&self, time_ms: i64, alert: Option<&Labels>) -> Vec<String> {
         let feeds =
             |edge: &&LateEdge| alert.is_none_or(|alert| edge.sources(alert).next().is_some());
         let edges = self.edges.iter().filter(|edge| edge.watermark_ms <= time_ms).filter(feeds);
-        BTreeSet::from_iter(edges.map(|edge| edge.name.clone())).into_iter().collect()
+        edges.map(|edge| edge.name.clone()).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Whether the rule may find an alert merely because an edge is missing.
@@ -46,8 +46,9 @@ impl MissingData {
         self.holding(time_ms).any(|edge| edge.sources(alert).any(|source| source.can_mislead))
     }
 
-    /// Whether an alert that the rule no longer finds stays as it is. One that began over
-    /// `margin_ms` after an edge's last data has not come from that edge.
+    /// Whether an alert that the rule no longer finds stays as it is, because data is missing. An
+    /// alert that began more than `margin_ms` after an edge's last data has not come from that
+    /// edge.
     pub(super) fn holds(&self, alert: &Alert, time_ms: i64, margin_ms: i64) -> bool {
         let may_come_from = |edge: &LateEdge| {
             alert.active_ms < edge.watermark_ms.saturating_add(edge.reach_ms + margin_ms)

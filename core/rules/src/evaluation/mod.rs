@@ -23,18 +23,20 @@ pub(crate) use self::missing::{LateEdge, MissingData};
 pub(crate) use self::oversized::Oversized;
 pub(crate) use self::own_memory::OwnMemory;
 pub use self::own_memory::WrapQuery;
+use self::querier::RuleQuery;
 pub(crate) use self::querier::{Permits, Querier};
 pub(crate) use self::results::{Points, Results, is_close, is_stale};
 pub use self::state::{Gap, GroupState, RuleState};
 use crate::definition::{ALERT_NAME, Alerting, Rule, RuleGroup};
 use crate::template::{Answers, Expansion, ExpansionError, External, Scope, Template};
 
-/// The number of alerts above which a rule fails. They are all in the cluster metadata.
+/// The number of alerts above which a rule fails. The limit exists because all alerts are stored in
+/// the cluster metadata.
 const MAX_ALERTS: usize = 10_000;
-/// The size of the labels and annotations of all alerts of a rule, in bytes.
+/// The limit for the total size of the labels and annotations of a rule's alerts, in bytes.
 const MAX_ALERT_BYTES: usize = 16 << 20;
 
-/// A rule group from one timestamp to the next.
+/// The state that a rule group carries from one timestamp to the next.
 #[derive(Default)]
 pub(crate) struct GroupEvaluation {
     pub(crate) state: GroupState,
@@ -86,7 +88,9 @@ impl GroupEvaluation {
             for ended in series.iter().filter(|labels| !samples.contains_key(labels)) {
                 results.end(ended, time_ms);
             }
-            samples.iter().for_each(|(labels, value)| results.add(labels, time_ms, value.clone()));
+            for (labels, value) in &samples {
+                results.add(labels, time_ms, value.clone());
+            }
             *series = samples.into_keys().collect();
         }
         let ids: BTreeSet<_> = inputs.group.rules.iter().map(|rule| rule.id).collect();
@@ -104,7 +108,9 @@ impl GroupEvaluation {
     ) {
         self.state.rules.retain(|id, _| !is_removed(*id));
         for (_, series) in self.series.extract_if(.., |id, _| is_removed(*id)) {
-            series.iter().for_each(|labels| results.end(labels, time_ms));
+            for labels in &series {
+                results.end(labels, time_ms);
+            }
         }
     }
 }
@@ -118,8 +124,8 @@ impl Inputs<'_> {
         alerts: &mut Vec<Alert>,
         results: &Results,
     ) -> Result<BTreeMap<Labels, SampleValue>, EvaluationError> {
-        let query = (&*rule.query, rule.parsed.as_ref());
-        let found = self.querier.instant_of(results, query, self.time_ms).await?;
+        let query = RuleQuery { text: &rule.query, parsed: rule.parsed.as_ref() };
+        let found = self.querier.instant_parsed(results, query, self.time_ms).await?;
         let Some(alerting) = &rule.alerting else {
             check_limit(found.len(), self.group.limit, "series")?;
             return by_labels(found.into_iter().map(|sample| {
@@ -132,7 +138,7 @@ impl Inputs<'_> {
         Ok(samples.map(|(labels, value)| (labels, value.into())).collect())
     }
 
-    /// Brings the alerts of a rule to this timestamp, at which its query has `found` these.
+    /// Advances the alerts of a rule to this timestamp. `found` is the result of the rule's query.
     pub(crate) async fn advance_alerts(
         &self,
         rule: &Rule,
@@ -141,9 +147,8 @@ impl Inputs<'_> {
         alerts: &mut Vec<Alert>,
         results: &Results,
     ) -> Result<(), EvaluationError> {
-        let limit = Some(self.group.limit)
-            .filter(|limit| (1..MAX_ALERTS).contains(limit))
-            .unwrap_or(MAX_ALERTS);
+        let limit =
+            if (1..MAX_ALERTS).contains(&self.group.limit) { self.group.limit } else { MAX_ALERTS };
         check_limit(found.len(), limit, "alerts").inspect_err(|_| alerts.clear())?;
         let mut answers = Answers::default();
         let mut current = Vec::new();
@@ -221,7 +226,7 @@ impl Inputs<'_> {
         }
     }
 
-    /// The time by which alerts go.
+    /// The time that alerts use as the present: the timestamp plus the rule group's query offset.
     pub(crate) fn now_ms(&self) -> i64 {
         self.time_ms + self.group.query_offset_ms
     }
@@ -234,7 +239,7 @@ fn check_limit(found: usize, limit: usize, what: &'static str) -> Result<(), Eva
     Ok(())
 }
 
-/// Fails if two results have the same labels.
+/// Collects results into a map by their labels. Fails if two results have the same labels.
 pub(crate) fn by_labels<T>(
     results: impl IntoIterator<Item = (Labels, T)>,
 ) -> Result<BTreeMap<Labels, T>, EvaluationError> {

@@ -13,7 +13,7 @@ const QUOTED_CHARS: usize = 200;
 pub(crate) struct Oversized(Option<EvaluationError>);
 
 impl Oversized {
-    /// Whether a sample can be stored. If not, it is counted.
+    /// Whether a sample is small enough to be stored. If not, it is counted for the rule's error.
     pub(crate) fn admits(&mut self, labels: &Labels, value: &SampleValue) -> bool {
         let fits = Limit::SAMPLE_BYTES.check(value.heap_bytes());
         let Err(limit) = fits.and_then(|()| Limit::SERIES_BYTES.check(encoded_bytes(labels)))

@@ -20,17 +20,21 @@ use super::own_memory::OwnMemory;
 use super::results::{Results, WithResults};
 
 /// The text of a query, and its parsed form if that is known.
-type Query<'a> = (&'a str, Option<&'a ParsedQuery>);
+#[derive(Clone, Copy)]
+pub(super) struct RuleQuery<'a> {
+    pub(super) text: &'a str,
+    pub(super) parsed: Option<&'a ParsedQuery>,
+}
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-/// A query is slow if its last run took longer.
+/// The duration above which a query counts as slow the next time that it runs.
 const SLOW_QUERY: Duration = Duration::from_secs(2);
 
 /// Limits the queries that run at the same time. Slow queries may use only half of the slots, so
 /// that they cannot delay the others. A free slot goes to the waiting tenant that holds the fewest.
 pub(crate) struct Permits {
-    all: Budget<Tenant>,
+    slots: Budget<Tenant>,
     slow_slots: Budget<Tenant>,
     /// The hashes of the queries that are slow, each with its tenant.
     slow: Mutex<BTreeSet<u64>>,
@@ -38,9 +42,11 @@ pub(crate) struct Permits {
 
 impl Permits {
     pub(crate) fn new(slots: usize, metrics: Arc<BudgetMetrics>) -> Self {
-        let all = Budget::with_metrics(slots, metrics);
-        let slow_slots = Budget::new(slots.div_ceil(2));
-        Permits { all, slow_slots, slow: Mutex::default() }
+        Permits {
+            slots: Budget::with_metrics(slots, metrics),
+            slow_slots: Budget::new(slots.div_ceil(2)),
+            slow: Mutex::default(),
+        }
     }
 
     pub(crate) async fn run<T>(
@@ -58,7 +64,7 @@ impl Permits {
         } else {
             None
         };
-        let _slot = self.all.acquire_for(tenant, Share::All, 1).await;
+        let _slot = self.slots.acquire_for(tenant, Share::All, 1).await;
         drop(waiting);
         let began = Instant::now();
         let outcome = running.await;
@@ -75,12 +81,12 @@ impl Permits {
 pub(crate) struct Querier {
     pub(crate) engine: Engine,
     pub(crate) tenant: Tenant,
-    /// `None` in unit tests.
+    /// The series in the shards. `None` in the unit tests of rules, which have all data in memory.
     pub(crate) stored: Option<SpanSeries>,
     /// Results that are stored, but that the replica which is read may not have yet.
     pub(crate) recent: Vec<Arc<Results>>,
-    /// Tells by its name whether these results have all that the queries read of a metric, so that
-    /// the shards need not be asked.
+    /// Given the name of a metric, tells whether the results in memory have all that the queries
+    /// read of it, so that the shards need not be asked.
     pub(crate) is_in_memory: fn(&str) -> bool,
     pub(crate) permits: Arc<Permits>,
     pub(crate) memory: OwnMemory,
@@ -98,13 +104,13 @@ impl Querier {
         query: &str,
         time_ms: i64,
     ) -> Result<Vec<Sample>, EvaluationError> {
-        self.instant_of(results, (query, None), time_ms).await
+        self.instant_parsed(results, RuleQuery { text: query, parsed: None }, time_ms).await
     }
 
-    pub(crate) async fn instant_of(
+    pub(super) async fn instant_parsed(
         &self,
         results: &Results,
-        query: Query<'_>,
+        query: RuleQuery<'_>,
         time_ms: i64,
     ) -> Result<Vec<Sample>, EvaluationError> {
         let answer =
@@ -120,13 +126,14 @@ impl Querier {
     }
 
     pub(crate) async fn range(&self, query: &str, steps: Steps) -> Result<QueryResult, Error> {
-        self.run(&Results::default(), (query, None), steps.start, Some(steps)).await
+        let query = RuleQuery { text: query, parsed: None };
+        self.run(&Results::default(), query, steps.start, Some(steps)).await
     }
 
     async fn run(
         &self,
         results: &Results,
-        (query, parsed): Query<'_>,
+        query: RuleQuery<'_>,
         time_ms: i64,
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {
@@ -135,11 +142,11 @@ impl Querier {
             start_ms: steps.map(|steps| steps.start),
             end_ms: Some(steps.map_or(time_ms, |steps| steps.end)),
             step_ms: steps.map(|steps| steps.step),
-            ..QueryDescription::new(&self.origin, query)
+            ..QueryDescription::new(&self.origin, query.text)
         };
-        let span = debug_span!(target: TARGET, "rule_query", query);
+        let span = debug_span!(target: TARGET, "rule_query", query = query.text);
         let mut watched = self.slow_queries.watch(span, &self.tenant, description);
-        let running = self.run_with_retries(results, (query, parsed), time_ms, steps);
+        let running = self.run_with_retries(results, query, time_ms, steps);
         let answer = running.instrument(watched.span()).await;
         watched.set_outcome(answer.as_ref().err().map(|error| error.error_type().as_str()));
         answer
@@ -148,7 +155,7 @@ impl Querier {
     async fn run_with_retries(
         &self,
         results: &Results,
-        (query, parsed): Query<'_>,
+        RuleQuery { text: query, parsed }: RuleQuery<'_>,
         time_ms: i64,
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {

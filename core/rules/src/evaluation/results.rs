@@ -35,8 +35,8 @@ pub(crate) fn is_close(a: &SampleValue, b: &SampleValue) -> bool {
 }
 
 impl Results {
-    /// The first value for a time stays, as in the shards. But a series that one rule has ended may
-    /// be continued by another one.
+    /// Adds a sample. The first value for a time wins, as in the shards. Only a stale marker is
+    /// replaced, so that a series that one rule has ended may be continued by another one.
     pub(crate) fn add(&mut self, labels: &Labels, time_ms: i64, value: impl Into<SampleValue>) {
         let metric =
             self.by_metric.entry(labels.get(METRIC_NAME).unwrap_or_default().into()).or_default();
@@ -56,30 +56,32 @@ impl Results {
     }
 
     pub(crate) fn retain(&mut self, is_kept: impl Fn(&Labels) -> bool) {
-        self.by_metric.values_mut().for_each(|metric| metric.retain(|labels, _| is_kept(labels)));
+        for metric in self.by_metric.values_mut() {
+            metric.retain(|labels, _| is_kept(labels));
+        }
     }
 
     fn matching<'a>(
         &'a self,
         matchers: &'a [Matcher],
     ) -> impl Iterator<Item = (&'a Labels, &'a Points)> {
-        let of_name = || matchers.iter().filter(|matcher| matcher.name() == METRIC_NAME);
+        let name_matchers = || matchers.iter().filter(|matcher| matcher.name() == METRIC_NAME);
         let metrics = self
             .by_metric
             .iter()
-            .filter(move |(name, _)| of_name().all(|matcher| matcher.matches(name)));
+            .filter(move |(name, _)| name_matchers().all(|matcher| matcher.matches(name)));
         metrics
             .flat_map(|(_, series)| series)
             .filter(move |(labels, _)| Matcher::all_match(matchers, labels))
     }
 }
 
-/// The series of a source with the samples of some results.
+/// A source that adds results in memory to the stored series.
 pub(super) struct WithResults<'a> {
-    /// The earliest come first.
+    /// The results in memory, the earliest first.
     pub(super) results: Vec<&'a Results>,
     pub(super) stored: Option<&'a dyn SeriesSource>,
-    /// Tells by its name whether the results have all that is read of a metric.
+    /// Given the name of a metric, tells whether the results have all that is read of it.
     pub(super) is_in_memory: fn(&str) -> bool,
     pub(super) memory: &'a MemoryCheck,
 }
@@ -95,16 +97,16 @@ impl SeriesSource for WithResults<'_> {
 
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
         let has_results = |results: &&Results| results.matching(&request.matchers).next().is_some();
-        let mut all = ScanResult::default();
+        let mut scanned = ScanResult::default();
         if let Some(stored) = self.stored_for(&request.matchers) {
             if !self.results.iter().any(has_results) {
                 return stored.scan(request).await;
             }
             let request = request.for_each_series();
-            all.add(stored.scan(&request).await?, &request);
+            scanned.add(stored.scan(&request).await?, &request);
         }
-        all.samples = self.added_to(all.samples, &request.selection())?;
-        Ok(all)
+        scanned.samples = self.added_to(scanned.samples, &request.selection())?;
+        Ok(scanned)
     }
 
     async fn complete_to(&self, selection: &Selection) -> Result<Option<i64>, SourceError> {
@@ -114,14 +116,14 @@ impl SeriesSource for WithResults<'_> {
 }
 
 impl WithResults<'_> {
-    /// `None` if the stored series would add nothing to the results.
+    /// The stored series to read for a selector. `None` if they would add nothing to the results.
     fn stored_for(&self, matchers: &[Matcher]) -> Option<&dyn SeriesSource> {
         let names_one_in_memory = |matcher: &Matcher| {
             matcher.name() == METRIC_NAME
                 && matcher.op() == MatchOp::Equal
                 && (self.is_in_memory)(matcher.value())
         };
-        self.stored.filter(|_| !matchers.iter().any(names_one_in_memory))
+        if matchers.iter().any(names_one_in_memory) { None } else { self.stored }
     }
 
     /// Adds the selected results to the stored series.
@@ -149,7 +151,7 @@ impl WithResults<'_> {
             false
         });
         for (labels, points) in new {
-            let points = Vec::from_iter(points);
+            let points: Vec<_> = points.into_iter().collect();
             set.series.push(Series::from_points(labels.clone(), &points, self.memory)?);
         }
         Ok(set)

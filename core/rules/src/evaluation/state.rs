@@ -56,11 +56,13 @@ impl GroupState {
         self.gaps.retain(|gap| gap.to_ms <= now_ms);
         for rule in self.rules.values_mut() {
             rule.first_evaluated_ms = rule.first_evaluated_ms.map(|time_ms| time_ms.min(now_ms));
-            rule.alerts.iter_mut().for_each(|alert| alert.rewind(now_ms));
+            for alert in &mut rule.alerts {
+                alert.rewind(now_ms);
+            }
         }
     }
 
-    /// `None` if the rule has not been evaluated yet.
+    /// The state of one rule of the rule group. `None` if the rule has not been evaluated yet.
     pub fn of(&self, rule: &Rule) -> Option<&RuleState> {
         self.rules.get(&rule.id)
     }

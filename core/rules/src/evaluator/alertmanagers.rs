@@ -34,8 +34,8 @@ use crate::template::{External, query_link};
 /// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped;
 /// each is repeated after a minute.
 const MAX_QUEUE_BYTES: usize = 32 << 20;
-/// A request has at least one alert, and no more than fit into so many bytes. Proxies often refuse
-/// more than 1 MiB.
+/// The size limit of one request, in bytes. A larger alert is sent alone. Proxies often refuse more
+/// than 1 MiB.
 const REQUEST_BYTES: usize = 512 << 10;
 const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 /// How often a name is resolved while it has no address.
@@ -49,13 +49,13 @@ pub struct Alertmanagers {
     external: External,
     targets: Vec<Target>,
     takeover: Option<watch::Receiver<Takeover>>,
-    /// With a `takeover`, notifications wait here.
+    /// In a local copy, the notifications that wait until the edge takes over from its cores.
     standby: Arc<Mutex<Standby>>,
-    /// The role under which the latest of them was evaluated.
+    /// The role under which the latest notification in `standby` was evaluated.
     standby_role: Mutex<Option<Arc<dyn RoleCheck>>>,
 }
 
-/// One entry of the configuration.
+/// One configured Alertmanager, with a queue for each of its addresses.
 struct Target {
     config: AlertmanagerTarget,
     queues: Mutex<BTreeMap<SocketAddr, Arc<Queue>>>,
@@ -112,7 +112,7 @@ impl Alertmanagers {
     /// Delivers alerts, and never returns. Dropping the future cancels all requests.
     pub async fn run(self: Arc<Self>, clock: Arc<dyn Clock>) {
         let deliveries =
-            join_all(Vec::from_iter(self.targets.iter().map(Target::follow_addresses)));
+            join_all(self.targets.iter().map(Target::follow_addresses).collect::<Vec<_>>());
         let standby = async {
             while let Some(takeover) = &self.takeover {
                 sleep(STANDBY_INTERVAL).await;
@@ -129,8 +129,7 @@ impl Alertmanagers {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        let of_target = |target: &Target| target.metrics.read(&[&target.config.url]);
-        self.targets.iter().flat_map(of_target).collect()
+        self.targets.iter().flat_map(|target| target.metrics.read(&[&target.config.url])).collect()
     }
 
     /// Queues notifications. Each replaces one with the same labels that still waits.
@@ -141,13 +140,18 @@ impl Alertmanagers {
         if self.takeover.is_some() {
             *self.standby_role.lock() = Some(role.clone());
             let mut standby = self.standby.lock();
-            notifications.iter().for_each(|notification| standby.add(notification.clone()));
+            for notification in notifications {
+                standby.add(notification.clone());
+            }
         } else {
-            notifications.iter().for_each(|notification| self.queue(role, notification, None));
+            for notification in notifications {
+                self.queue(role, notification, None);
+            }
         }
     }
 
-    /// `changed_ms` is the time if the alert has just fired or was resolved. Webhooks get no others.
+    /// Adds a notification to the queues of its tenant's targets. `changed_ms` is the present time
+    /// if the alert has just fired or been resolved. Webhooks get only such notifications.
     fn queue(
         &self,
         role: &Arc<dyn RoleCheck>,
@@ -168,7 +172,7 @@ impl Alertmanagers {
         }
     }
 
-    /// Says for each Alertmanager whose last request has failed why that is.
+    /// Returns a sentence with the reason for each Alertmanager whose last request has failed.
     pub(super) fn problems(&self) -> Vec<String> {
         let problem = |target: &Target| {
             let reason = target.failures.lock().values().next()?.clone();
@@ -227,7 +231,8 @@ impl Target {
         tenants.is_empty() || tenants.iter().any(|name| name == tenant.as_str())
     }
 
-    /// Delivers to each address of the name. While the name cannot be resolved, the addresses stay.
+    /// Resolves the Alertmanager's name periodically, and runs a delivery for each address. While
+    /// the name cannot be resolved, the last addresses stay in use.
     async fn follow_addresses(&self) {
         let mut deliveries = FuturesUnordered::new();
         let mut running = BTreeMap::<SocketAddr, AbortHandle>::new();
@@ -241,10 +246,14 @@ impl Target {
             if let Ok(addresses) = &found {
                 let mut queues = self.queues.lock();
                 queues.retain(|address, _| addresses.contains(address));
-                self.failures.lock().retain(|of, _| of.is_none_or(|of| addresses.contains(&of)));
-                running
-                    .extract_if(.., |address, _| !addresses.contains(address))
-                    .for_each(|(_, delivery)| delivery.abort());
+                self.failures.lock().retain(|address, _| {
+                    address.is_none_or(|address| addresses.contains(&address))
+                });
+                for (_, delivery) in
+                    running.extract_if(.., |address, _| !addresses.contains(address))
+                {
+                    delivery.abort();
+                }
                 for address in addresses {
                     let queue = queues.entry(*address).or_default().clone();
                     running.entry(*address).or_insert_with(|| {
@@ -275,7 +284,7 @@ impl Target {
                 queue.filled.notified().await;
                 continue;
             };
-            let list = Vec::from_iter(alerts.iter().map(|(_, alert)| &**alert)).join(",");
+            let list = alerts.iter().map(|(_, alert)| &**alert).collect::<Vec<_>>().join(",");
             let body = if is_webhook { list } else { format!("[{list}]") };
             let held = role.clone();
             let may_send = Box::pin(async move { held.is_held().await });
@@ -304,7 +313,8 @@ impl Target {
         }
     }
 
-    /// Counts each failure, and logs the first one of a series and its end.
+    /// Records the outcome of an attempt, where `None` is a success. It counts each failure, and
+    /// logs only the first of consecutive failures and the recovery.
     fn report(&self, failure: Option<String>, address: Option<SocketAddr>) {
         let url = &self.config.url;
         self.metrics.errors.add(u64::from(failure.is_some()));
@@ -326,7 +336,8 @@ impl Target {
 type Encoded = (Labels, Arc<str>);
 
 impl Queue {
-    /// Returns false if the queue is full.
+    /// Queues an alert, or replaces the waiting one with its labels. Returns false if the queue is
+    /// full.
     fn push(&self, role: &Arc<dyn RoleCheck>, labels: &Labels, alert: &Arc<str>) -> bool {
         let mut waiting = self.waiting.lock();
         if waiting.role.as_ref().is_none_or(|role| role.has_ended()) {

@@ -104,8 +104,8 @@ impl Server {
             format!("{name}={}", alert["annotations"]["text"].as_str().unwrap())
         };
         let requests = self.take_requests(port);
-        let of_request = |request: &Request| Vec::from_iter(request.alerts.iter().map(text));
-        requests.iter().map(|request| of_request(request).join(" ")).collect()
+        let texts = |request: &Request| request.alerts.iter().map(text).collect::<Vec<_>>();
+        requests.iter().map(|request| texts(request).join(" ")).collect()
     }
 }
 
@@ -281,7 +281,7 @@ async fn requests_are_limited_in_size_but_a_larger_alert_is_sent_alone() {
     let requests = server.take_requests(1);
     let sizes =
         requests.iter().map(|request| (request.alerts.len(), request.bytes > REQUEST_BYTES));
-    assert_eq!(Vec::from_iter(sizes), [(2, false), (1, false), (1, true), (1, false)]);
+    assert_eq!(sizes.collect::<Vec<_>>(), [(2, false), (1, false), (1, true), (1, false)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -307,8 +307,8 @@ async fn target_gets_only_the_alerts_of_its_tenants() {
     let server = Server::on(&[1]);
     let target = AlertmanagerTarget { tenants: vec!["shop".into()], ..server.target() };
     let sender = Sender::with(Options { alertmanagers: vec![target], ..Options::default() }).await;
-    let of_shop = Notification { tenant: Tenant::new("shop").unwrap(), ..alert("b", "1") };
-    sender.notify(&[alert("a", "1"), of_shop]);
+    let shop_alert = Notification { tenant: Tenant::new("shop").unwrap(), ..alert("b", "1") };
+    sender.notify(&[alert("a", "1"), shop_alert]);
     sleep(MOMENT).await;
     assert_eq!(server.take(1), ["b=1"]);
     assert_eq!(sender.counters(), [1, 0, 0]);

@@ -39,13 +39,15 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_TIME: Duration = Duration::from_secs(20);
 /// The interval at which a task checks whether its data has arrived.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Reading the watermarks costs more with each edge, so a reading is then used for longer.
+/// The time for which a reading of the watermarks is reused, for each edge. Reading them costs more
+/// with each edge.
 const FRESHNESS_LIFETIME_PER_EDGE: Duration = Duration::from_millis(5);
 const MAX_FRESHNESS_LIFETIME: Duration = Duration::from_secs(2);
-/// How long results wait for those of others, for each rule group beyond a few.
+/// How long results wait to share a Raft entry with others, for each rule group beyond
+/// `FEW_GROUPS`.
 const LINGER_PER_GROUP: Duration = Duration::from_micros(500);
 const FEW_GROUPS: u32 = 30;
-/// They wait for at most their interval divided by this, and at most [`MAX_LINGER`].
+/// Results wait for others for at most their interval divided by this, and at most [`MAX_LINGER`].
 const INTERVAL_PER_LINGER: u32 = 100;
 const MAX_LINGER: Duration = Duration::from_millis(500);
 
@@ -57,9 +59,11 @@ pub(super) struct Context {
     pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
     pub(super) source: SpanSeries,
     pub(super) positions: parking_lot::Mutex<BTreeMap<Key, Position>>,
-    /// It changes when data has arrived or has become late. Rule groups that wait subscribe to it.
+    /// A summary of the watermarks, which changes when data has arrived or has become late. Rule
+    /// groups that wait for data subscribe to it.
     pub(super) arrivals: watch::Sender<Arrivals>,
-    /// The saved document. The lock is held while it is changed.
+    /// The outages that no backfill heals yet, as they are saved. The lock is held while the saved
+    /// document is changed.
     pub(super) outages: Mutex<Outages>,
     /// When this core became the evaluator.
     pub(super) began_ms: i64,
@@ -70,7 +74,8 @@ pub(super) struct Context {
     memory: OwnMemory,
     engine: Engine,
     permits: Arc<Permits>,
-    /// A search for incidents makes many reads, so in the slots for queries it would delay the rules.
+    /// The slots of the searches for incidents. A search makes many reads, so in the slots for
+    /// queries it would delay the rules.
     searches: Permits,
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
 }
@@ -82,23 +87,30 @@ type Arrivals = (bool, BTreeSet<(i64, Delay, bool)>);
 /// The progress of a rule group.
 pub(super) struct Position {
     pub(super) scheduled: Arc<ScheduledGroup>,
-    /// Wakes its task when an input has advanced.
+    /// Wakes the rule group's task when one of its inputs has advanced.
     pub(super) inputs_advanced: Arc<Notify>,
-    /// Up to which time it has stored all its results.
+    /// The time up to which the rule group has stored all its results.
     pub(super) until_ms: i64,
     /// The last timestamp whose evaluation has begun.
     pub(super) begun_ms: i64,
-    /// False while it catches up.
+    /// Whether the rule group is caught up with the present.
     pub(super) is_current: bool,
-    /// The results of its latest runs.
+    /// The results of the rule group's latest passes.
     pub(super) recent: Vec<Arc<Results>>,
-    /// The first timestamp of its last run. `None` if there was none, or if a rule has failed in it.
+    /// The first timestamp of the last pass, from which on `recent` has all results. `None` if
+    /// there was no pass, or if a rule has failed in it.
     pub(super) complete_from_ms: Option<i64>,
     pub(super) corrections: mpsc::Sender<CorrectionRequest>,
 }
 
-/// The id of a rule, the correction of its alerts, and the signal that the result is saved.
-pub(super) type CorrectionRequest = (u64, Correction, oneshot::Sender<()>);
+/// A backfill's request to the task of a rule group to correct the alerts of one rule.
+pub(super) struct CorrectionRequest {
+    /// The id of the rule.
+    pub(super) rule: u64,
+    pub(super) correction: Correction,
+    /// Signals that the corrected state is saved.
+    pub(super) saved: oneshot::Sender<()>,
+}
 
 impl Context {
     pub(super) fn new(
@@ -156,7 +168,8 @@ impl Context {
         linger.min(interval / INTERVAL_PER_LINGER).min(MAX_LINGER)
     }
 
-    /// One reading serves all tasks for a moment, since it may have to ask other cores.
+    /// The watermarks of all edges. One reading serves all tasks for a moment, since it may have to
+    /// ask other cores.
     pub(super) async fn freshness(&self) -> Arc<Freshness> {
         let mut latest = self.freshness.lock().await;
         if let Some((read, known)) = latest.clone()
@@ -170,8 +183,8 @@ impl Context {
         let freshness = Arc::new(Freshness { edges, ..read });
         *latest = Some((Instant::now(), freshness.clone()));
         let edges = freshness.edges.iter();
-        let edges =
-            edges.map(|edge| (edge.watermark_ms, Delay::of(edge, &freshness), edge.is_awaited));
+        let edges = edges
+            .map(|edge| (edge.watermark_ms, Delay::for_edge(edge, &freshness), edge.is_awaited));
         let arrivals = (freshness.has_all_shards, edges.collect());
         self.arrivals.send_if_modified(|known| std::mem::replace(known, arrivals) != *known);
         freshness
@@ -187,8 +200,8 @@ impl Context {
         }
     }
 
-    /// Runs a read of `source` in a slot for queries, and with the memory of one. `name`
-    /// identifies it, so that it counts as slow if it was the last time.
+    /// Runs a read of `source` in a query slot, and with the memory limit of a query. `name`
+    /// identifies the read, so that it counts as slow if it was slow the last time.
     pub(super) async fn read<T: Send>(
         &self,
         tenant: &Tenant,
@@ -226,7 +239,8 @@ impl Context {
         outcome
     }
 
-    /// `origin` says in the log of slow queries for what the queries run.
+    /// Creates the querier for a rule group, which does not wait for the `absent` data. `origin`
+    /// names the purpose of its queries in the log of slow queries.
     pub(super) fn querier(
         &self,
         scheduled: &ScheduledGroup,

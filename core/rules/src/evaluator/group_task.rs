@@ -1,7 +1,7 @@
 //! Evaluates one rule group, timestamp after timestamp.
 //!
-//! The task works in **runs**. A run evaluates all timestamps that are ready, mostly one. Then it
-//! stores their samples, saves the state, and notifies. So after an outage only the state at the
+//! The task works in **passes**. A pass evaluates all timestamps that are ready, mostly one. Then
+//! it stores their samples, saves the state, and notifies. So after an outage only the state at the
 //! end is notified.
 
 use std::sync::Arc;
@@ -33,28 +33,30 @@ use crate::slo;
 /// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second
 /// to reach their shards.
 const SETTLE_MS: i64 = 2_000;
-/// A run ends after this time, or with this many timestamps, which limits the memory of its
-/// samples.
-const RUN_TIME: Duration = Duration::from_secs(5);
-const RUN_TIMESTAMPS: usize = 20;
+/// The time after which a pass begins no further timestamp.
+const PASS_TIME: Duration = Duration::from_secs(5);
+/// The largest number of timestamps in one pass, which limits the memory of its samples.
+const PASS_TIMESTAMPS: usize = 20;
 /// How far back a rule group catches up. A backfill records what is older, so that alerts catch up
 /// soon.
 const CATCH_UP_MS: i64 = 3_600_000;
-/// How far back that backfill goes. A longer gap is more likely a jump of the clock than an outage.
+/// How far back the backfill for skipped timestamps goes. A longer gap is more likely a jump of the
+/// clock than an outage.
 const MAX_BACKFILL_MS: i64 = 31 * DAY_MS;
 /// A task whose first timestamp is overdue by more than this follows a downtime of the cluster, and
 /// not a change of the evaluator.
 const DOWNTIME_MS: i64 = 30_000;
 /// How long shards that cannot be read keep alerts from being resolved.
 const HOLD_MS: i64 = 15 * 60_000;
-/// The size of a rule group's state after compression, in bytes.
+/// The size limit of a rule group's state after compression, in bytes.
 const MAX_STATE_BYTES: usize = 2 << 20;
 /// The time for which stored results are still read from memory. After it, a replica either has
 /// them, or knows that it lags and serves no queries.
 const REPLICATION_TIME: Duration = Duration::from_secs(6);
-/// The longest sleep. After it the clock is read again, which may have been set.
+/// The longest sleep until a timestamp is due. After it the clock is read again, since it may have
+/// been set.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
-/// The longest wait of a timestamp that is due, after which its patience may have ended.
+/// The longest wait before a due timestamp checks again whether to go on without missing data.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// The built-in rule group with the alert `TributaryWatchdog`.
 const WATCHDOG_GROUP: &str = "tributary-watchdog";
@@ -63,23 +65,23 @@ pub(super) struct GroupTask {
     context: Arc<Context>,
     scheduled: Arc<ScheduledGroup>,
     evaluation: GroupEvaluation,
-    /// The samples of this run.
+    /// The samples of the current pass.
     results: Results,
-    /// The samples of earlier runs, with the time at which they were stored.
+    /// The samples of earlier passes, with the time at which they were stored.
     recent: Vec<(Instant, Arc<Results>)>,
     inputs_advanced: Arc<Notify>,
-    /// When it has last skipped timestamps because it was too slow.
+    /// When the rule group last skipped timestamps because it was too slow.
     skipped_ms: Option<i64>,
     lacks_shards: bool,
-    /// Whether its last run has reached the present.
+    /// Whether the last pass has reached the present.
     is_current: bool,
     corrections: mpsc::Sender<CorrectionRequest>,
     pace: Pace,
     /// Documents that are saved with the next state.
     unsaved: DocumentChanges,
-    /// When the task began. A new rule group begins with the timestamp before.
+    /// When the task began. A new rule group begins with the last timestamp before this time.
     began_ms: i64,
-    /// Whether all edges were on time before the cluster was down, which has just ended.
+    /// Whether the task began after a downtime of the cluster, before which all edges were on time.
     follows_downtime: bool,
 }
 
@@ -138,7 +140,7 @@ impl GroupTask {
             if let Ok(request) = requested_corrections.try_recv() {
                 task.correct(request).await?;
             }
-            if task.run_once().await? {
+            if task.try_pass().await? {
                 continue;
             }
             let until_due_ms = task.due_ms(task.next_ms()) + SETTLE_MS - task.context.now_ms();
@@ -186,8 +188,8 @@ impl GroupTask {
         self.evaluation.state = state;
     }
 
-    /// Returns false if no timestamp was ready.
-    async fn run_once(&mut self) -> Result<bool, Deposed> {
+    /// Carries out one pass if a timestamp is ready. Returns false if none was.
+    async fn try_pass(&mut self) -> Result<bool, Deposed> {
         self.return_from_the_future();
         self.skip_old_timestamps();
         let Some(absent) = self.ready(self.next_ms()).await else { return Ok(false) };
@@ -199,17 +201,18 @@ impl GroupTask {
             file,
             group = group.name,
         );
-        self.run_ready(absent).instrument(span).await?;
+        self.pass(absent).instrument(span).await?;
         Ok(true)
     }
 
-    /// Carries out a run whose first timestamp is ready, and has to do without `absent`.
-    async fn run_ready(&mut self, mut absent: Absent) -> Result<(), Deposed> {
+    /// Carries out a pass whose first timestamp is ready, and is evaluated without the `absent`
+    /// data.
+    async fn pass(&mut self, mut absent: Absent) -> Result<(), Deposed> {
         let began = Instant::now();
         let first_ms = self.next_ms();
         let mut has_caught_up = false;
         let mut has_failed = false;
-        for _ in 0..RUN_TIMESTAMPS {
+        for _ in 0..PASS_TIMESTAMPS {
             let span =
                 debug_span!(target: "tributary::rules", "evaluate", time_ms = self.next_ms());
             self.evaluate(&absent, has_failed).instrument(span).await?;
@@ -217,7 +220,7 @@ impl GroupTask {
             let next = self.ready(self.next_ms()).await;
             has_caught_up = next.is_none();
             match next {
-                Some(next) if began.elapsed() < RUN_TIME => absent = next,
+                Some(next) if began.elapsed() < PASS_TIME => absent = next,
                 _ => break,
             }
         }
@@ -236,7 +239,7 @@ impl GroupTask {
                 last_ms,
             );
         }
-        let is_too_slow = self.pace.end_run(Instant::now(), has_caught_up);
+        let is_too_slow = self.pace.end_pass(Instant::now(), has_caught_up);
         if is_too_slow {
             self.skip_due_timestamps();
         }
@@ -250,14 +253,13 @@ impl GroupTask {
     }
 
     /// Changes the alerts of a rule that a backfill has evaluated again.
-    async fn correct(
-        &mut self,
-        (rule, correction, saved): CorrectionRequest,
-    ) -> Result<(), Deposed> {
+    async fn correct(&mut self, request: CorrectionRequest) -> Result<(), Deposed> {
+        let CorrectionRequest { rule, correction, saved } = request;
         if let Some(state) = self.evaluation.state.rules.get_mut(&rule) {
             let before = state.clone();
             // The rule that covers a service's SLO changes when other services come and go.
-            let created_ms = state.first_evaluated_ms.filter(|_| self.scheduled.file != SLO_FILE);
+            let created_ms =
+                if self.scheduled.file == SLO_FILE { None } else { state.first_evaluated_ms };
             correction.apply(state, created_ms.unwrap_or(i64::MIN), self.context.now_ms());
             if *state != before {
                 self.save().await?;
@@ -314,7 +316,7 @@ impl GroupTask {
         }
     }
 
-    /// A new rule group begins at once.
+    /// The next timestamp to evaluate. A new rule group begins at once, with the latest past one.
     fn next_ms(&self) -> i64 {
         let group = &self.scheduled.group;
         match self.evaluation.state.evaluated_ms {
@@ -323,8 +325,8 @@ impl GroupTask {
         }
     }
 
-    /// Whether this is the rule group of the Watchdog alert, and other alerts may not fire. Its
-    /// notifications then stop, which is how the receiver learns of that.
+    /// Whether this is the rule group of the Watchdog alert while alerting is impaired. Its
+    /// notifications then stop, which is how the receiver learns that other alerts may not fire.
     fn is_silenced_watchdog(&self) -> bool {
         let ScheduledGroup { file, group, .. } = &*self.scheduled;
         let has_error = self.evaluation.state.rules.values().any(|rule| rule.error.is_some());
@@ -342,7 +344,7 @@ impl GroupTask {
         time_ms + self.scheduled.group.query_offset_ms
     }
 
-    /// Returns what a timestamp has to do without, or `None` if it has to wait.
+    /// Returns the data without which a timestamp is evaluated, or `None` if it has to wait.
     async fn ready(&self, time_ms: i64) -> Option<Absent> {
         let context = &self.context;
         let due_ms = self.due_ms(time_ms);
@@ -373,7 +375,8 @@ impl GroupTask {
         Absent::at(&waiting, &freshness)
     }
 
-    /// `has_failed`: whether a rule has failed earlier in this run.
+    /// Evaluates the next timestamp. `has_failed` says whether a rule has failed earlier in this
+    /// pass.
     async fn evaluate(&mut self, absent: &Absent, has_failed: bool) -> Result<(), Deposed> {
         let time_ms = self.next_ms();
         let scheduled = self.scheduled.clone();
@@ -391,9 +394,10 @@ impl GroupTask {
         let (recent, are_complete) = self.recent_results(time_ms);
         querier.recent = recent;
         if scheduled.file == SLO_FILE {
-            let spans = (&scheduled.tenant, &context.rules.options.naming);
-            querier.stored =
-                querier.stored.map(|all| slo::sharing_windows(all, spans, &group.name, time_ms));
+            let naming = &context.rules.options.naming;
+            querier.stored = querier.stored.map(|source| {
+                slo::sharing_windows(source, &scheduled.tenant, naming, &group.name, time_ms)
+            });
             if are_complete && !has_failed {
                 querier.is_in_memory = slo::is_recorded;
             }
@@ -402,8 +406,9 @@ impl GroupTask {
         let healing = context.rules.healing(&scheduled.tenant);
         let mut missing =
             outages::missing_data(&context, &scheduled, &group.rules, &absent.edges, &healing);
-        for of_rule in missing.values_mut() {
-            of_rule.holds_alerts = since_ms.is_some_and(|since_ms| since_ms >= time_ms - HOLD_MS);
+        for rule_missing in missing.values_mut() {
+            rule_missing.holds_alerts =
+                since_ms.is_some_and(|since_ms| since_ms >= time_ms - HOLD_MS);
         }
         let inputs = Inputs { group, time_ms, querier: &querier, external, missing: &missing };
         self.evaluation.evaluate(&inputs, &mut self.results).await;
@@ -422,9 +427,13 @@ impl GroupTask {
             if before.of(rule).is_none_or(|before| before.error.is_none()) {
                 warn!(tenant = %scheduled.tenant, file = scheduled.file, group = group.name, rule = rule.name, error, "a rule fails");
             }
-            reason = reason.or(rule.alerting.is_none().then(|| "a rule failed".into()));
+            if reason.is_none() && rule.alerting.is_none() {
+                reason = Some("a rule failed".into());
+            }
         }
-        reason.into_iter().for_each(|reason| self.add_gap(time_ms, time_ms, reason));
+        if let Some(reason) = reason {
+            self.add_gap(time_ms, time_ms, reason);
+        }
         self.lacks_shards = absent.lacks_shards;
         Ok(())
     }
@@ -436,13 +445,15 @@ impl GroupTask {
         let keys = self.scheduled.inputs.iter().chain([&self.scheduled.key]);
         let groups = keys.map(|key| positions.get(key));
         let is_complete = |position: Option<&Position>| {
-            position.and_then(|of| of.complete_from_ms).is_some_and(|from_ms| from_ms <= time_ms)
+            position
+                .and_then(|position| position.complete_from_ms)
+                .is_some_and(|from_ms| from_ms <= time_ms)
         };
         let recent = groups.clone().flatten().flat_map(|position| position.recent.clone());
         (recent.collect(), groups.into_iter().all(is_complete))
     }
 
-    /// Stores the samples of a run. If the shards do not accept them, alerting continues anyway.
+    /// Stores the samples of a pass. If the shards do not accept them, alerting continues anyway.
     async fn store(&mut self, first_ms: i64, last_ms: i64) -> Result<(), Deposed> {
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
         let stored =
@@ -487,7 +498,7 @@ impl GroupTask {
         }
     }
 
-    /// Leaves out all timestamps that are due but the latest.
+    /// Skips all timestamps that are due, except the latest.
     fn skip_due_timestamps(&mut self) {
         let group = self.scheduled.group.clone();
         let from_ms = self.next_ms();
@@ -509,7 +520,7 @@ impl GroupTask {
         }
     }
 
-    /// The state for the cluster. If it is too large, the rules with the most alerts lose them.
+    /// Encodes the state for saving. If it is too large, the rules with the most alerts lose them.
     fn packed_state(&mut self) -> Bytes {
         let scheduled = &self.scheduled;
         let state = &mut self.evaluation.state;
@@ -570,8 +581,11 @@ impl GroupTask {
             recent,
         };
         positions.insert(key.clone(), position);
-        let of_tenant = positions.range(Kind::Group.key(&scheduled.tenant, "")..).map(|(_, of)| of);
-        for other in of_tenant.take_while(|of| of.scheduled.tenant == scheduled.tenant) {
+        let tenant_positions = positions
+            .range(Kind::Group.key(&scheduled.tenant, "")..)
+            .map(|(_, other)| other)
+            .take_while(|other| other.scheduled.tenant == scheduled.tenant);
+        for other in tenant_positions {
             if other.scheduled.inputs.contains(&key) {
                 other.inputs_advanced.notify_one();
             }
@@ -589,7 +603,7 @@ impl GroupTask {
         // A rule group that was renamed or moved continues with the same series.
         let catalogue = self.context.rules.catalogue();
         let groups = catalogue.groups_of(&self.scheduled.tenant).iter();
-        let rules = Vec::from_iter(groups.flat_map(|other| &other.group.rules));
+        let rules: Vec<_> = groups.flat_map(|other| &other.group.rules).collect();
         self.results.retain(|series| !rules.iter().any(|rule| rule.may_write(series)));
         self.store(time_ms, time_ms).await?;
         self.context.role.save([(key, None)].into()).await

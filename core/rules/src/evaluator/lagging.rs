@@ -17,9 +17,11 @@ use crate::cluster::scheduled_group::ScheduledGroup;
 
 const ALERT: &str = "TributaryRulesBehind";
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// The alert waits for this long, so that catching up after a downtime raises none.
+/// How long a tenant has to lag before its alert fires, so that catching up after a downtime raises
+/// none.
 const PENDING_MS: i64 = 120_000;
-/// A rule group that has skipped timestamps counts as lagging for this long, and for two intervals.
+/// How long a rule group counts as lagging after it has skipped timestamps, or two intervals if
+/// they are longer.
 const SKIPPED_MS: i64 = 300_000;
 /// The number of tenants that the status names.
 const MAX_NAMED: usize = 5;
@@ -48,7 +50,9 @@ pub(super) async fn watch(context: Arc<Context>) -> Result<(), Deposed> {
         problems.remove(&Tenant::system());
         let mut due = Vec::new();
         for (tenant, ended) in tenants.extract_if(.., |tenant, _| !problems.contains_key(tenant)) {
-            due.extend(ended.sent_ms.map(|_| ended.notification(&tenant, now_ms)));
+            if ended.sent_ms.is_some() {
+                due.push(ended.notification(&tenant, now_ms));
+            }
         }
         for (tenant, problem) in problems {
             let new = Lagging { since_ms: now_ms, sent_ms: None, problem: String::new() };
@@ -64,7 +68,8 @@ pub(super) async fn watch(context: Arc<Context>) -> Result<(), Deposed> {
     }
 }
 
-/// Why a rule group counts as lagging. One that waits for others is not the cause of its own delay.
+/// Says why a rule group counts as lagging, or `None` if it does not. One that waits for other rule
+/// groups is not blamed for its delay.
 fn problem(group: &GroupMetrics, now_ms: i64) -> Option<String> {
     let GroupMetrics { scheduled, due_ms, skipped_ms, seconds, .. } = group;
     let ScheduledGroup { file, group, inputs, .. } = &**scheduled;
@@ -87,7 +92,7 @@ fn warnings(problems: &BTreeMap<Tenant, String>) -> Vec<String> {
             "alerts of the tenant {tenant} come late: {problem}. 'tributary ctl rule list --tenant {tenant}' shows how long each rule takes"
         )
     };
-    let mut warnings = Vec::from_iter(problems.iter().take(MAX_NAMED).map(warning));
+    let mut warnings: Vec<_> = problems.iter().take(MAX_NAMED).map(warning).collect();
     if problems.len() > MAX_NAMED {
         let more = problems.len() - MAX_NAMED;
         warnings.push(format!(

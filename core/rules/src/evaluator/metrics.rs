@@ -67,14 +67,14 @@ pub(super) struct GroupMetrics {
     pub(super) scheduled: Arc<ScheduledGroup>,
     /// When the next timestamp is due.
     pub(super) due_ms: i64,
-    /// When it has last skipped timestamps.
+    /// When the rule group last skipped timestamps.
     pub(super) skipped_ms: Option<i64>,
     pub(super) failing: usize,
     pub(super) seconds: f32,
 }
 
 pub(super) struct ExaminationMetrics {
-    /// It is 0 before the first step.
+    /// The end of the latest step that was examined, or 0 before the first.
     pub(super) examined_ms: i64,
     pub(super) ongoing: usize,
     pub(super) bytes: usize,
@@ -90,15 +90,15 @@ impl RuleMetrics {
     pub(super) fn median_due_ms(&self) -> Option<i64> {
         let groups = self.groups.lock();
         let independent = groups.values().filter(|group| group.scheduled.inputs.is_empty());
-        let mut all = Vec::from_iter(independent.map(|group| group.due_ms));
-        all.sort_unstable();
-        all.get(all.len().saturating_sub(1) / 2).copied()
+        let mut due_ms: Vec<_> = independent.map(|group| group.due_ms).collect();
+        due_ms.sort_unstable();
+        due_ms.get(due_ms.len().saturating_sub(1) / 2).copied()
     }
 
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
-        let mut all = self.read(&[]);
-        all.push(SEARCH_SECONDS.of(&[], self.examination_ms.get() as f64 / 1000.0));
-        all.extend(
+        let mut metrics = self.read(&[]);
+        metrics.push(SEARCH_SECONDS.of(&[], self.examination_ms.get() as f64 / 1000.0));
+        metrics.extend(
             self.targets.lock().iter().flat_map(|(name, target)| target.collect(name, now_ms)),
         );
         let mut unreadable = self.unreadable.lock().clone();
@@ -109,17 +109,17 @@ impl RuleMetrics {
                 .map(|(tenant, _)| tenant),
         );
         unreadable.sort();
-        all.extend(
+        metrics.extend(
             unreadable
                 .chunk_by(PartialEq::eq)
-                .map(|of_tenant| UNREADABLE.of(&[of_tenant[0].as_str()], of_tenant.len() as f64)),
+                .map(|entries| UNREADABLE.of(&[entries[0].as_str()], entries.len() as f64)),
         );
         for GroupMetrics { scheduled, due_ms, failing, seconds, .. } in self.groups.lock().values()
         {
             let ScheduledGroup { tenant, file, group, .. } = &**scheduled;
             let labels = &[tenant.as_str(), file, &group.name];
             let behind = (now_ms - due_ms).max(0) as f64 / 1000.0;
-            all.extend([
+            metrics.extend([
                 FAILING.of(labels, *failing as f64),
                 LAG.of(labels, behind),
                 LAST_DURATION.of(labels, f64::from(*seconds)),
@@ -130,12 +130,14 @@ impl RuleMetrics {
         {
             let labels = &[tenant.as_str()];
             let behind = (now_ms - examined_ms).max(0) as f64 / 1000.0;
-            all.extend([
+            metrics.extend([
                 ONGOING.of(labels, *ongoing as f64),
                 SEARCH_BYTES.of(labels, *bytes as f64),
             ]);
-            all.extend((*examined_ms > 0).then(|| SEARCH_LAG.of(labels, behind)));
+            if *examined_ms > 0 {
+                metrics.push(SEARCH_LAG.of(labels, behind));
+            }
         }
-        all
+        metrics
     }
 }

@@ -44,14 +44,14 @@ use crate::cluster::health::EvaluatorReport;
 
 /// The interval at which a core checks whether it leads, and whether the rules have changed.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// While the rules stay the same, the evaluator looks for tasks that have ended after this time for
-/// each task, but at most after [`MAX_INSPECTION_PAUSE`].
+/// The pause between two inspections for tasks that have ended, for each running task. It applies
+/// while the rules stay the same, and is at most [`MAX_INSPECTION_PAUSE`].
 const INSPECTION_PAUSE_PER_TASK: Duration = Duration::from_millis(5);
 const MAX_INSPECTION_PAUSE: Duration = Duration::from_secs(3);
 
 pub struct EvaluatorService {
     pub rules: Arc<Rules>,
-    /// Reads all shards of the cluster.
+    /// The source that reads all shards of the cluster.
     pub source: SpanSeries,
     pub alertmanagers: Arc<Alertmanagers>,
     pub metrics: Arc<RuleMetrics>,
@@ -104,7 +104,8 @@ impl EvaluatorService {
                 while cluster.leads_rule_states() && !role.has_ended() {
                     tasks.follow_catalogue();
                     sleep(LOOK_EVERY).await;
-                    let (due_ms, problems) = (metrics.median_due_ms(), alertmanagers.problems());
+                    let due_ms = metrics.median_due_ms();
+                    let problems = alertmanagers.problems();
                     let mut report = rules.report.lock();
                     report.due_ms = due_ms;
                     report.notification_problems = problems;
@@ -117,7 +118,8 @@ impl EvaluatorService {
 }
 
 impl Tasks {
-    /// Starts the tasks that are missing. That of a deleted rule group ends by itself.
+    /// Starts the tasks that the catalogue needs and that are not running. The task of a deleted
+    /// rule group ends by itself.
     fn follow_catalogue(&mut self) {
         let context = self.context.clone();
         let catalogue = self.context.rules.catalogue();
@@ -177,7 +179,7 @@ impl Tasks {
         self.start("the cleanup of removed targets", "removed targets".into(), || {
             forget_removed_targets(context.clone())
         });
-        // A local copy gets those of its cores, which have a longer history.
+        // A local copy gets its thresholds from its cores, which have a longer history.
         if context.rules.options.takeover.is_none() {
             self.start("the update of SLO thresholds", "thresholds".into(), || {
                 objectives::keep_thresholds(context.clone())

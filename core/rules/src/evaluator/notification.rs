@@ -16,14 +16,14 @@ pub(super) const VALID_MS: i64 = VALID_REPETITIONS * RESEND_MS;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Notification {
     pub(super) tenant: Tenant,
-    /// With the label `tenant`, unless the tenant is `default`.
+    /// The labels of the alert. They include `tenant`, unless the tenant is `default`.
     pub(super) labels: Labels,
     pub(super) annotations: Labels,
     /// When the alert began to fire.
     pub(super) starts_ms: i64,
-    /// When it was resolved. For a firing alert, a time in the future.
+    /// When the alert was resolved. For a firing alert, the future time at which it expires.
     pub(super) ends_ms: i64,
-    /// The query of its rule.
+    /// The query of the alert's rule.
     pub(super) query: String,
 }
 
@@ -40,9 +40,8 @@ pub(super) fn take_due(
     let group = &scheduled.group;
     let mut due = Vec::new();
     let alerts = state.rules.values().flat_map(|rule| &rule.alerts);
-    let firing = BTreeSet::from_iter(
-        alerts.filter(|alert| alert.is_firing()).map(|alert| alert.labels.clone()),
-    );
+    let firing: BTreeSet<_> =
+        alerts.filter(|alert| alert.is_firing()).map(|alert| alert.labels.clone()).collect();
     // Evaluations are not exactly an interval apart.
     let resend_before_ms = now_ms - RESEND_MS + group.interval_ms.min(RESEND_MS) / 2;
     for rule in &group.rules {
@@ -74,8 +73,9 @@ pub(super) fn take_due(
     due
 }
 
-/// A label `tenant` of the alert itself is renamed where it could pass the alert off as one of
-/// another tenant.
+/// Adds the label `tenant` to an alert, unless the tenant is `default`. The alert's own label
+/// `tenant` is renamed to `exported_tenant` where it could pass the alert off as one of another
+/// tenant.
 pub(super) fn with_tenant(
     mut labels: Labels,
     tenant: &Tenant,

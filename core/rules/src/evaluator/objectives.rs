@@ -43,7 +43,8 @@ async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), Thr
     let present = context.rules.thresholds(tenant);
     let derived = derive_thresholds(
         &context.source,
-        (tenant, &rules.options.naming),
+        tenant,
+        &rules.options.naming,
         &present,
         context.now_ms(),
     );

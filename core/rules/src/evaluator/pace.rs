@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A rule group leaves out timestamps once so many evaluations in a row were slow.
+/// The number of consecutive slow evaluations after which a rule group skips timestamps.
 const SLOW_EVALUATIONS: u32 = 3;
 /// How long a rule group may catch up at any pace. Just after an outage, all queries are slow.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
@@ -16,17 +16,18 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// An evaluation is slow if it takes longer than the interval. Half of that is enough once the
-    /// rule group has been catching up for a while: its alerts would be late for longer than the
-    /// outage has lasted, and for ever if storing the results takes the other half.
+    /// Counts consecutive slow evaluations. An evaluation is slow if it takes longer than the
+    /// interval. Half of that is enough once the rule group has been catching up for a while: its
+    /// alerts would be late for longer than the outage has lasted, and for ever if storing the
+    /// results takes the other half.
     pub(super) fn note_evaluation(&mut self, now: Instant, took: Duration, interval: Duration) {
         let is_overdue = self.catching_up_since.is_some_and(|since| now - since >= GRACE_PERIOD);
         let limit = if is_overdue { interval / 2 } else { interval };
         self.slow_evaluations = if took > limit { self.slow_evaluations + 1 } else { 0 };
     }
 
-    /// Returns whether to leave out the timestamps that are due.
-    pub(super) fn end_run(&mut self, now: Instant, has_caught_up: bool) -> bool {
+    /// Notes the end of a pass. Returns whether to skip the timestamps that are due.
+    pub(super) fn end_pass(&mut self, now: Instant, has_caught_up: bool) -> bool {
         let is_too_slow = self.slow_evaluations >= SLOW_EVALUATIONS;
         let is_catching_up = !has_caught_up && !is_too_slow;
         self.catching_up_since = is_catching_up.then(|| self.catching_up_since.unwrap_or(now));
@@ -38,15 +39,15 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The first of 20 runs after which timestamps are left out, with an interval of 10 s.
+    /// The first of 20 passes after which timestamps are skipped, with an interval of 10 s.
     fn first_skip(seconds: u64, has_caught_up: bool) -> Option<u32> {
         let mut pace = Pace::default();
         let began = Instant::now();
         let took = Duration::from_secs(seconds);
-        (1..=20).find(|run| {
-            let now = began + *run * took;
+        (1..=20).find(|pass| {
+            let now = began + *pass * took;
             pace.note_evaluation(now, took, Duration::from_secs(10));
-            pace.end_run(now, has_caught_up)
+            pace.end_pass(now, has_caught_up)
         })
     }
 

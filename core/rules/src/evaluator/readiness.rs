@@ -9,13 +9,14 @@ use tributary_query::span_series::{EdgeWatermark, Freshness};
 
 /// How long an evaluation waits at most for data that is missing.
 pub(super) const PATIENCE_MS: i64 = MAX_HOLD_MS;
-/// How long it waits for the edges of cores. Queries do not wait for them at all, so they are never
-/// called late.
+/// How long an evaluation waits for the built-in edges of cores. Queries do not wait for them at
+/// all, so they are never called late.
 const PATIENCE_WITH_CORES_MS: i64 = 20_000;
-/// By how much an edge has to exceed its usual lag to be overdue, and to be late.
+/// The time by which an edge has to exceed its usual lag to be overdue.
 const OVERDUE_MS: i64 = 3_000;
+/// The time by which an edge has to exceed its usual lag to be late.
 const LATE_MS: i64 = 13_000;
-/// The usual lag of an edge that reports none, or a longer one.
+/// The cap on an edge's usual lag. It also applies to an edge that reports none.
 const MAX_USUAL_LAG_MS: i64 = PATIENCE_MS - LATE_MS;
 
 /// How far the watermark of an edge is behind the clock.
@@ -33,7 +34,8 @@ pub(super) enum Delay {
 pub(super) struct Waiting<'a> {
     pub(super) time_ms: i64,
     pub(super) waited_ms: i64,
-    /// Rules on samples do not wait for edges, since a watermark says nothing about their senders.
+    /// Whether the rules read span metrics. Rules on samples do not wait for edges, since a
+    /// watermark says nothing about the senders of samples.
     pub(super) reads_spans: bool,
     /// Whether late edges may only need a moment to connect, after the cluster was down.
     pub(super) follows_downtime: bool,
@@ -51,7 +53,7 @@ pub(super) struct Absent {
 }
 
 impl Delay {
-    pub(super) fn of(edge: &EdgeWatermark, freshness: &Freshness) -> Delay {
+    pub(super) fn for_edge(edge: &EdgeWatermark, freshness: &Freshness) -> Delay {
         let usual_ms = edge.feed.max_lag_ms.map_or(i64::MAX, i64::from).min(MAX_USUAL_LAG_MS);
         match freshness.read_ms.saturating_sub(edge.watermark_ms).saturating_sub(usual_ms) {
             ..OVERDUE_MS => Delay::OnTime,
@@ -62,14 +64,14 @@ impl Delay {
 }
 
 impl Absent {
-    /// Returns `None` while it is better to wait.
+    /// Returns the data that a due timestamp lacks, or `None` while it is better to wait for it.
     pub(super) fn at(waiting: &Waiting<'_>, freshness: &Freshness) -> Option<Absent> {
         let Waiting { time_ms, waited_ms, reads_spans, follows_downtime, is_fed_by } = *waiting;
         let mut absent = Absent { lacks_shards: !freshness.has_all_shards, ..Absent::default() };
         // A group that begins in the next window has a sample at the end of this one. So the
         // watermark must be beyond the timestamp.
         for edge in freshness.edges.iter().filter(|edge| edge.watermark_ms <= time_ms) {
-            let delay = Delay::of(edge, freshness);
+            let delay = Delay::for_edge(edge, freshness);
             let is_worth_waiting = || match delay {
                 _ if !edge.is_awaited => {
                     waited_ms.max(time_ms.saturating_sub(edge.watermark_ms))
@@ -98,7 +100,7 @@ pub(super) fn late_edges(freshness: &Freshness) -> impl Iterator<Item = &EdgeWat
     freshness
         .edges
         .iter()
-        .filter(|edge| edge.is_awaited && Delay::of(edge, freshness) == Delay::Late)
+        .filter(|edge| edge.is_awaited && Delay::for_edge(edge, freshness) == Delay::Late)
 }
 
 #[cfg(test)]

@@ -25,9 +25,10 @@ use crate::evaluation::Points;
 
 /// How long a confirmation of the role holds. No other core can be elected sooner.
 const LEASE: Duration = Duration::from_millis(500);
-/// The size of one entry of states, in bytes.
+/// The size in bytes from which on a Raft entry takes no further states.
 const ENTRY_BYTES: usize = 512 << 10;
-/// The samples of a rule group are written at once if they have more bytes than this.
+/// The size in bytes above which a rule group's samples are written at once, without waiting for
+/// those of others.
 const GATHERED_BYTES: usize = 64 << 10;
 
 #[derive(Clone)]
@@ -46,7 +47,7 @@ struct Shared {
     gathered: Mutex<Option<(Vec<RequestSamples>, SharedFuture<Writes>)>>,
 }
 
-/// Any of the tasks that wait for such a future drives it, so each of them may be cancelled.
+/// A future that any of the tasks that wait for it can drive, so each of them may be cancelled.
 type SharedFuture<T> = futures::future::Shared<BoxFuture<'static, T>>;
 /// The writes to each shard.
 type Writes = Arc<BTreeMap<u16, Vec<SharedFuture<Result<Ack, ProposeError>>>>>;
@@ -106,18 +107,19 @@ impl Role {
         self.save_soon(states, Duration::ZERO).await
     }
 
-    /// Saves states after waiting for those of other tasks.
+    /// Saves states after waiting for `linger`, so that those of other tasks can share the Raft
+    /// entry.
     pub(super) async fn save_soon(
         &self,
         states: DocumentChanges,
         linger: Duration,
     ) -> Result<(), Deposed> {
-        let keys = Vec::from_iter(states.keys().cloned());
+        let keys: Vec<_> = states.keys().cloned().collect();
         self.0.unsaved.lock().extend(states);
         if !linger.is_zero() {
             sleep(linger).await;
         }
-        let _turn = self.0.proposing.lock().await;
+        let _guard = self.0.proposing.lock().await;
         while keys.iter().any(|key| self.0.unsaved.lock().contains_key(key)) {
             let mut entry = DocumentChanges::new();
             let mut bytes = 0;
@@ -165,31 +167,31 @@ impl Role {
             refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
         }
         let samples = samples.finish();
-        let own_shards = BTreeSet::from_iter(samples.rows().map(|row| row.id.shard(shards)));
+        let own_shards: BTreeSet<_> = samples.rows().map(|row| row.id.shard(shards)).collect();
         let writes = if linger.is_zero() || samples.is_empty() || samples.bytes() > GATHERED_BYTES {
             self.writes(&[samples])
         } else {
             self.gather(samples, linger).await
         };
         let own_writes = own_shards.iter().flat_map(|shard| writes[shard].iter().cloned());
-        let written = self.outcome(join_all(Vec::from_iter(own_writes)).await)?;
+        let written = self.outcome(join_all(own_writes.collect::<Vec<_>>()).await)?;
         Ok(written.and(refused.map_err(WriteError::TooLarge)))
     }
 
     /// Adds samples to the next shared writes. The first to do so decides when these begin.
     fn gather(&self, samples: RequestSamples, linger: Duration) -> SharedFuture<Writes> {
         let mut gathered = self.0.gathered.lock();
-        let (all, writes) = gathered.get_or_insert_with(|| {
+        let (pending, writes) = gathered.get_or_insert_with(|| {
             // The role has this future, which must not keep it alive.
             let role = Arc::downgrade(&self.0);
             let writes = sleep(linger).map(move |()| {
                 let role = Role(role.upgrade().expect("the task that polls this has the role"));
-                let (all, _) = role.0.gathered.lock().take().expect("only this takes them");
-                role.writes(&all)
+                let (pending, _) = role.0.gathered.lock().take().expect("only this takes them");
+                role.writes(&pending)
             });
             (Vec::new(), writes.boxed().shared())
         });
-        all.push(samples);
+        pending.push(samples);
         writes.clone()
     }
 
@@ -214,8 +216,9 @@ impl Role {
         let id = DeleteId(xxh3_128(
             format!("{} {now_ms} {range:?} {ids:?}", self.0.evaluator.epoch).as_bytes(),
         ));
-        let of_shard = |shard| {
-            let series = Vec::from_iter(ids.iter().copied().filter(|id| id.shard(shards) == shard));
+        let delete_in_shard = |shard| {
+            let series: Vec<_> =
+                ids.iter().copied().filter(|id| id.shard(shards) == shard).collect();
             let delete = DeleteCommand {
                 id,
                 tenant: tenant.clone(),
@@ -226,7 +229,7 @@ impl Role {
             };
             (!delete.series.is_empty()).then_some((shard, RuleWrite::Delete(delete)))
         };
-        self.write((0..shards).filter_map(of_shard)).await
+        self.write((0..shards).filter_map(delete_in_shard)).await
     }
 
     async fn write(
@@ -234,7 +237,7 @@ impl Role {
         writes: impl Iterator<Item = (u16, RuleWrite)>,
     ) -> Result<Result<(), WriteError>, Deposed> {
         let writes = writes.map(|(shard, write)| self.write_one(shard, write));
-        self.outcome(join_all(Vec::from_iter(writes)).await)
+        self.outcome(join_all(writes.collect::<Vec<_>>()).await)
     }
 
     fn write_one(
@@ -249,21 +252,27 @@ impl Role {
             // The first attempt may have timed out only because this process was paused.
             match store.propose(ShardId(shard), command.clone()).await {
                 Err(error) if error.is_retryable() => store.propose(ShardId(shard), command).await,
-                answer => answer,
+                response => response,
             }
         }
     }
 
-    /// Ends the role if a shard knows a later one.
+    /// Combines the responses of shards into the first error, if any. Ends the role if a shard
+    /// knows a later one.
     fn outcome(
         &self,
-        answers: Vec<Result<Ack, ProposeError>>,
+        responses: Vec<Result<Ack, ProposeError>>,
     ) -> Result<Result<(), WriteError>, Deposed> {
-        if answers.contains(&Ok(Ack::ProducerClosed)) {
+        if responses.contains(&Ok(Ack::ProducerClosed)) {
             self.end();
             return Err(Deposed);
         }
-        Ok(answers.into_iter().try_for_each(|answer| answer.map(drop).map_err(WriteError::Shard)))
+        for response in responses {
+            if let Err(error) = response {
+                return Ok(Err(WriteError::Shard(error)));
+            }
+        }
+        Ok(Ok(()))
     }
 
     async fn propose(&self, states: DocumentChanges) -> Result<(), Deposed> {
@@ -273,7 +282,7 @@ impl Role {
         let is_accepted = tokio::select! {
             biased;
             _ = has_ended.wait_for(|has_ended| *has_ended) => false,
-            answer = self.0.cluster.change_rule_states_eventually(&command) => answer.is_ok(),
+            response = self.0.cluster.change_rule_states_eventually(&command) => response.is_ok(),
         };
         if !is_accepted {
             self.end();

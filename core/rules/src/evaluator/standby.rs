@@ -17,7 +17,7 @@ pub struct Standby(BTreeMap<Labels, Known>);
 struct Known {
     latest: Notification,
     is_new: bool,
-    /// Whether the alert was firing when it was last passed on, if it was.
+    /// Whether the alert was firing when it was last passed on. `None` if it never was passed on.
     was_firing: Option<bool>,
 }
 
@@ -70,7 +70,8 @@ mod tests {
                 });
             }
             let due = standby.take_due(Takeover { from_ms, until_ms }, now_ms).into_iter();
-            Vec::from_iter(due.map(|(alert, has_changed)| format!("{} {has_changed}", alert.query)))
+            due.map(|(alert, has_changed)| format!("{} {has_changed}", alert.query))
+                .collect::<Vec<_>>()
         };
         assert_eq!(step(20, (0, 0), &[("over", 10, 15), ("early", 10, 60)]), [""; 0]);
         assert_eq!(step(30, (30, i64::MAX), &[]), ["early true"]);

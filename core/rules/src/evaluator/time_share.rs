@@ -5,8 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Work of one second is followed by a pause of so many. A read may keep two threads busy, so this
-/// is up to a sixtieth of a CPU.
+/// The seconds of pause that follow each second of work. A read may keep two threads busy, so the
+/// work takes up to a sixtieth of a CPU.
 const PAUSE_FACTOR: u32 = 120;
 
 pub(super) struct TimeShare {

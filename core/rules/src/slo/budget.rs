@@ -48,10 +48,10 @@ pub async fn budgets(
     to_ms: i64,
 ) -> Result<(Vec<Budget>, Vec<String>), SourceError> {
     let buckets = naming.metric(&Family::Spans, Metric::Buckets);
-    let of_service = service.map(|service| (&*naming.service, service));
+    let service_label = service.map(|service| (&*naming.service, service));
     let matchers = [(METRIC_NAME, &*buckets), (NESTED, "")]
         .into_iter()
-        .chain(of_service)
+        .chain(service_label)
         .map(|(name, value)| Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern"))
         .collect();
     let mut by = vec![naming.service.clone(), naming.status.clone()];
@@ -79,7 +79,7 @@ pub async fn budgets(
     let mut budgets = Vec::new();
     for (service, Requests { latencies, failed, seen }) in services {
         let histogram = latencies.histogram();
-        for objective in objectives.of(service) {
+        for objective in objectives.for_service(service) {
             let (bad, bad_range) = match objective.within_ms {
                 None => (failed, [failed; 2]),
                 Some(within_ms) => count_slow(histogram, nanoseconds(within_ms), &found, naming),
@@ -104,10 +104,10 @@ struct Requests {
 fn count_slow(
     histogram: FineHistogram<'_>,
     within_ns: u64,
-    of: &FineHistograms,
+    found: &FineHistograms,
     naming: &Naming,
 ) -> (f64, [f64; 2]) {
-    let bounds_ns: &[u64] = if of.has_exact_bounds { &of.bounds_ns[..] } else { &[] };
+    let bounds_ns: &[u64] = if found.has_exact_bounds { &found.bounds_ns[..] } else { &[] };
     let exact = GRID_NS.iter().chain(bounds_ns).copied();
     let below = exact.clone().filter(|bound| *bound <= within_ns).max();
     let above = exact.filter(|bound| *bound >= within_ns).min();

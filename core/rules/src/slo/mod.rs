@@ -35,7 +35,8 @@ pub struct Objectives {
     notify_incidents: bool,
 }
 
-/// Targets are percentages. `None` switches an objective off.
+/// The objectives of one service. The targets are percentages, and `None` switches an objective
+/// off.
 #[derive(Clone, Copy, Debug)]
 struct ServiceTargets {
     availability: Option<f64>,
@@ -52,9 +53,10 @@ pub struct Objective {
     pub target: f64,
     /// The time within which a good request ends. `None` for availability.
     pub within_ms: Option<i64>,
-    /// Whether no time is given, so that the service's history decides.
+    /// Whether this is a latency objective without a configured threshold, so that the service's
+    /// history decides.
     pub is_default: bool,
-    /// Whether that history has made it longer than the usual one.
+    /// Whether the service's history has made the threshold longer than the usual one.
     pub is_derived: bool,
     pub notify: bool,
 }
@@ -133,7 +135,7 @@ impl Objectives {
         self.notify_incidents
     }
 
-    fn of(&self, service: &str) -> Vec<Objective> {
+    fn for_service(&self, service: &str) -> Vec<Objective> {
         let own = self.services.get(service).unwrap_or(&self.usual);
         own.objectives(self.thresholds.get(service).copied())
     }
@@ -170,8 +172,8 @@ impl ServiceTargets {
         })
     }
 
-    /// `derived_ms` is the threshold that the service's history suggests. It applies if none is
-    /// given.
+    /// Lists the objectives that are switched on. `derived_ms` is the latency threshold that the
+    /// service's history suggests. It applies if none is configured.
     fn objectives(&self, derived_ms: Option<i64>) -> Vec<Objective> {
         let objective = |(target, within_ms): (Option<f64>, Option<i64>)| {
             let is_default = within_ms.is_some() && self.within_ms.is_none();
@@ -216,7 +218,7 @@ mod tests {
     #[test]
     fn booleans_may_be_in_quotes() {
         let objectives = Objectives::parse("notify: 'true'").expect("valid");
-        assert!(objectives.of("cart")[0].notify);
+        assert!(objectives.for_service("cart")[0].notify);
     }
 
     #[test]
@@ -224,7 +226,7 @@ mod tests {
         let text = "{ notify: true, availability: 99.5%, services: { cart: { within: 300ms }, mail: { latency: off } } }";
         let objectives = Objectives::parse(text).expect("valid");
         assert_eq!(
-            objectives.of("mail"),
+            objectives.for_service("mail"),
             [Objective {
                 is_default: false,
                 is_derived: false,
@@ -234,7 +236,7 @@ mod tests {
             }]
         );
         assert_eq!(
-            ["cart", "other"].map(|service| objectives.of(service)[1].within_ms),
+            ["cart", "other"].map(|service| objectives.for_service(service)[1].within_ms),
             [Some(300), Some(1000)]
         );
         for invalid in [

@@ -15,9 +15,11 @@ use crate::duration::{format_duration, parse_duration};
 
 /// The rule group of the alerts that send no notifications.
 pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
-/// The default threshold of each service whose history has been examined. The evaluator provides it.
+/// The metric with the default threshold of each service whose history has been examined. The
+/// evaluator provides it.
 pub(crate) const THRESHOLD_METRIC: &str = "slo:default_threshold:seconds";
-/// The size of the names that one rule lists for a derived threshold. More get further rules.
+/// The total size in bytes of the service names that one rule lists for a derived threshold.
+/// Further services get further rules.
 const LISTED_BYTES: usize = 4 << 10;
 
 /// The windows, by the interval at which they are evaluated. Long ones change slowly, and take
@@ -45,41 +47,42 @@ struct Class<T = Objective> {
 }
 
 pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
-    let silences = classes(objectives, naming, |of| {
-        Vec::from_iter(of.silent_for_ms.map(|ms| (ms, of.notify)))
+    let silences = classes(objectives, naming, |targets| {
+        targets.silent_for_ms.map(|ms| (ms, targets.notify)).into_iter().collect()
     });
-    let mut classes = classes(objectives, naming, |of| of.objectives(None));
+    let mut classes = classes(objectives, naming, |targets| targets.objectives(None));
     // Alerts belong to the position of their rule. So a derived threshold, which may appear at any
     // time, must not move the others.
     classes.extend(derived_classes(objectives, naming));
     let mut groups = Vec::new();
     for (name, interval, windows) in WINDOWS {
         let rules = windows.iter().flat_map(|window| recording_rules(&classes, naming, window));
-        groups.push((name, interval, Vec::from_iter(rules)));
+        groups.push((name, interval, rules.collect::<Vec<_>>()));
     }
     for (name, notify) in [("alerts", true), (SILENT_GROUP, false)] {
         let classes = classes.iter().filter(|class| class.objective.notify == notify);
         let silences = silences.iter().filter(|class| class.objective.1 == notify);
-        let of_silences =
+        let silence_alerts =
             silences.map(|class| silence_alert(class.objective.0, &class.matcher, naming));
         groups.push((
             name,
             "1m",
-            classes.flat_map(|class| alerts(class, naming)).chain(of_silences).collect(),
+            classes.flat_map(|class| alerts(class, naming)).chain(silence_alerts).collect(),
         ));
     }
     let groups = groups.into_iter().filter(|(.., rules)| !rules.is_empty());
     let groups = groups.map(
         |(name, interval, rules)| json!({ "name": name, "interval": interval, "rules": rules }),
     );
-    serde_saphyr::to_string(&json!({ "groups": Vec::from_iter(groups) }))
+    serde_saphyr::to_string(&json!({ "groups": groups.collect::<Vec<_>>() }))
         .expect("text can be encoded")
 }
 
 /// Returns a source that reads the requests for all windows of a rule group at once.
 pub(crate) fn sharing_windows(
     source: SpanSeries,
-    (tenant, naming): (&Tenant, &Naming),
+    tenant: &Tenant,
+    naming: &Naming,
     group: &str,
     time_ms: i64,
 ) -> SpanSeries {
@@ -109,10 +112,11 @@ pub(crate) fn is_recorded(metric: &str) -> bool {
 fn classes<T: Copy + PartialEq>(
     objectives: &Objectives,
     naming: &Naming,
-    of: impl Fn(&ServiceTargets) -> Vec<T>,
+    objectives_of: impl Fn(&ServiceTargets) -> Vec<T>,
 ) -> Vec<Class<T>> {
-    let named = Vec::from_iter(objectives.services.iter().map(|(service, own)| (service, of(own))));
-    let usual = of(&objectives.usual);
+    let named: Vec<_> =
+        objectives.services.iter().map(|(service, own)| (service, objectives_of(own))).collect();
+    let usual = objectives_of(&objectives.usual);
     let mut classes = Vec::<Class<T>>::new();
     for objective in usual.iter().chain(named.iter().flat_map(|(_, own)| own)) {
         if classes.iter().any(|class| class.objective == *objective) {
@@ -136,7 +140,8 @@ fn classes<T: Copy + PartialEq>(
 fn derived_classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
     let mut lists = Vec::<(Objective, Vec<&String>, usize)>::new();
     for service in objectives.thresholds.keys() {
-        for objective in objectives.of(service).into_iter().filter(|objective| objective.is_derived)
+        for objective in
+            objectives.for_service(service).into_iter().filter(|objective| objective.is_derived)
         {
             let has_capacity = |(other, _, bytes): &&mut (_, _, usize)| {
                 *other == objective && *bytes < LISTED_BYTES
@@ -162,18 +167,18 @@ fn matcher<'a>(
     services: impl IntoIterator<Item = &'a String>,
 ) -> String {
     let pattern =
-        Vec::from_iter(services.into_iter().map(|service| regex::escape(service))).join("|");
+        services.into_iter().map(|service| regex::escape(service)).collect::<Vec<_>>().join("|");
     format!("{}{operator}{}", naming.service, Value::from(pattern))
 }
 
 /// The end of an expression, which leaves out the services that have another default threshold, or
 /// none yet. Otherwise a service that always waits for a model would alert in its first minutes.
 fn only_with_threshold(objective: &Objective, naming: &Naming) -> String {
-    match objective.within_ms.filter(|_| objective.is_default && !objective.is_derived) {
-        Some(within_ms) => {
+    match objective.within_ms {
+        Some(within_ms) if objective.is_default && !objective.is_derived => {
             format!(" and on ({}) {THRESHOLD_METRIC} == {}", naming.service, within_ms / 1000)
         }
-        None => String::new(),
+        _ => String::new(),
     }
 }
 
@@ -199,8 +204,8 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
         let expr = match objective.within_ms {
             None => {
                 let failed = sum(&format!(r#", {status}="{FAILED}""#));
-                let all = sum("");
-                format!("({failed} or 0 * {all}) / ({all} > 0)")
+                let total = sum("");
+                format!("({failed} or 0 * {total}) / ({total} > 0)")
             }
             Some(within_ms) => {
                 let within = naming.le(Some(nanoseconds(within_ms)));
@@ -267,7 +272,8 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
     })
 }
 
-/// Fires for up to a week after a service's last request.
+/// The alerting rule for services without requests. It fires for up to a week after a service's
+/// last request.
 fn silence_alert(silent_for_ms: i64, matcher: &str, naming: &Naming) -> Value {
     let Naming { calls, service, .. } = naming;
     let silent_for = format_duration(silent_for_ms);

@@ -26,13 +26,15 @@ const SHORT_STEP_MS: i64 = 300_000;
 const CHOICES_S: [i64; 10] = [1, 2, 5, 10, 20, 60, 120, 300, 900, 3600];
 /// A threshold is at least this many times the usual p99.
 const MARGIN: f64 = 1.5;
-/// The size of all names, which the cluster metadata has. Further services get no threshold.
+/// The limit for the total size of the service names, which are stored in the cluster metadata.
+/// Further services get no threshold.
 const MAX_NAMES_BYTES: usize = 512 << 10;
 
 /// Returns the thresholds that the last seven days suggest, given the present ones.
 pub(crate) async fn derive_thresholds(
     source: &SpanSeries,
-    (tenant, naming): (&Tenant, &Naming),
+    tenant: &Tenant,
+    naming: &Naming,
     present: &Thresholds,
     now_ms: i64,
 ) -> Result<Thresholds, SourceError> {
@@ -40,7 +42,7 @@ pub(crate) async fn derive_thresholds(
     let mut p99s_ms = history.p99s_ms(None, HOUR_MS, HISTORY_HOURS).await?;
     let is_young = |hours: &[f64]| (1..YOUNG_HOURS as usize).contains(&hours.len());
     let young = p99s_ms.iter().filter(|(_, hours)| is_young(hours));
-    let young = Vec::from_iter(young.map(|(service, _)| regex::escape(service)));
+    let young: Vec<_> = young.map(|(service, _)| regex::escape(service)).collect();
     if !young.is_empty() {
         // If the names are too many for a matcher, all services are read.
         let matcher = Matcher::new(&naming.service, MatchOp::Regex, young.join("|")).ok();
@@ -51,11 +53,13 @@ pub(crate) async fn derive_thresholds(
             }
         }
     }
-    let thresholds = p99s_ms.into_iter().filter_map(|(service, p99s_ms)| {
-        let threshold_ms = threshold_ms(p99s_ms, present.get(&service).copied())?;
-        Some((service, threshold_ms))
-    });
-    let mut thresholds = Thresholds::from_iter(thresholds);
+    let mut thresholds: Thresholds = p99s_ms
+        .into_iter()
+        .filter_map(|(service, p99s_ms)| {
+            let threshold_ms = threshold_ms(p99s_ms, present.get(&service).copied())?;
+            Some((service, threshold_ms))
+        })
+        .collect();
     if history.lacks_data {
         // New services still get a threshold, since they would raise no alert without one.
         thresholds.extend(present.clone());
@@ -122,8 +126,8 @@ impl History<'_> {
     }
 }
 
-/// The usual p99 is the median of those of all steps, so an incident does not become normal unless
-/// it lasts for half of the history.
+/// Chooses a service's threshold from its p99 in each step. The usual p99 is their median, so an
+/// incident does not become normal unless it lasts for half of the history. `None` without steps.
 fn threshold_ms(mut p99s_ms: Vec<f64>, present_ms: Option<i64>) -> Option<i64> {
     p99s_ms.sort_by(f64::total_cmp);
     let usual_ms = p99s_ms[p99s_ms.len().checked_sub(1)? / 2];

@@ -15,9 +15,10 @@ use super::{functions, work};
 /// The functions of Go that write their arguments into a new text.
 const PRINTING: [&str; 6] = ["print", "printf", "println", "html", "js", "urlquery"];
 
-/// Also checks that all functions and variables exist.
+/// Rewrites all trees of a parsed template as the module describes, and checks that all functions
+/// and variables exist.
 pub(super) fn rewrite(mut template: gotmpl::Template) -> Result<gotmpl::Template, InvalidTemplate> {
-    for name in Vec::from_iter(template.templates().into_iter().map(str::to_owned)) {
+    for name in template.templates().into_iter().map(str::to_owned).collect::<Vec<_>>() {
         let Some(mut tree) = template.lookup(&name).cloned() else { continue };
         Rewriter { variables: vec!["$".into()], depth: 0 }.list(&mut tree)?;
         template = template.add_parse_tree(&name, tree);
@@ -42,17 +43,23 @@ impl Rewriter {
                 Node::List(list) => self.list(list)?,
                 Node::Action(ActionNode { pos, pipe }) => {
                     self.pipe(pipe)?;
-                    pipe.commands.extend(pipe.decl.is_empty().then(|| call(*pos, PRINT, None)));
+                    if pipe.decl.is_empty() {
+                        pipe.commands.push(call(*pos, PRINT, None));
+                    }
                 }
                 Node::If(branch) | Node::Range(branch) | Node::With(branch) => {
                     let outside = self.variables.len();
                     self.pipe(&mut branch.pipe)?;
                     self.list(&mut branch.body)?;
-                    branch.else_body.iter_mut().try_for_each(|list| self.list(list))?;
+                    if let Some(else_body) = &mut branch.else_body {
+                        self.list(else_body)?;
+                    }
                     self.variables.truncate(outside);
                 }
                 Node::Template(call) => {
-                    call.pipe.iter_mut().try_for_each(|pipe| self.pipe(pipe))?;
+                    if let Some(pipe) = &mut call.pipe {
+                        self.pipe(pipe)?;
+                    }
                 }
                 Node::Text(_) | Node::Define(_) | Node::Break(_) | Node::Continue(_) => {}
             }

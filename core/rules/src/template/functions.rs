@@ -13,8 +13,8 @@ use crate::duration::parse_duration;
 type Function = fn(&[Value]) -> Result<Value>;
 
 /// The functions that depend on the alert, and are added for each expansion.
-pub(super) const OF_SCOPE: [&str; 4] = ["query", "now", "externalURL", "pathPrefix"];
-const OF_GO: [&str; 18] = [
+pub(super) const SCOPE_FUNCTIONS: [&str; 4] = ["query", "now", "externalURL", "pathPrefix"];
+const GO_FUNCTIONS: [&str; 18] = [
     "and", "or", "not", "call", "html", "js", "urlquery", "len", "slice", "print", "printf",
     "println", "eq", "ne", "lt", "le", "gt", "ge",
 ];
@@ -89,15 +89,19 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("toDuration", |arguments| Ok(times::duration(number("toDuration", arguments)?))),
 ];
 
-pub(super) fn add_to(template: gotmpl::Template) -> gotmpl::Template {
-    let template =
-        OF_SCOPE.iter().fold(template, |template, name| template.func(name, |_| Ok(Value::Nil)));
-    FUNCTIONS.iter().fold(template, |template, (name, function)| template.func(name, *function))
+pub(super) fn add_to(mut template: gotmpl::Template) -> gotmpl::Template {
+    for name in SCOPE_FUNCTIONS {
+        template = template.func(name, |_| Ok(Value::Nil));
+    }
+    for (name, function) in FUNCTIONS {
+        template = template.func(name, *function);
+    }
+    template
 }
 
 pub(super) fn exists(name: &str) -> bool {
-    OF_GO.contains(&name)
-        || OF_SCOPE.contains(&name)
+    GO_FUNCTIONS.contains(&name)
+        || SCOPE_FUNCTIONS.contains(&name)
         || FUNCTIONS.iter().any(|(known, _)| *known == name)
 }
 
@@ -168,7 +172,7 @@ fn title(input: &str) -> String {
     WORD.replace_all(input, |word: &regex::Captures<'_>| word[1].to_uppercase() + &word[2]).into()
 }
 
-/// The port is empty if the address has none.
+/// Splits an address into its host and its port. The port is empty if the address has none.
 fn host_and_port(address: &str) -> (&str, &str) {
     let in_brackets = address.strip_prefix('[').and_then(|rest| rest.split_once("]:"));
     let parts = in_brackets.or(address.split_once(':'));
@@ -184,9 +188,10 @@ fn strip_domain(address: &str) -> String {
     if port.is_empty() { name.into() } else { format!("{name}:{port}") }
 }
 
-/// The names of the functions that the rewritten templates call.
+/// The name of the function that a rewritten template calls for each `x.name`.
 pub(super) const FIELD: &str = "_field";
 
+/// The name of the function through which a rewritten template passes each printed value.
 pub(super) const PRINT: &str = "_print";
 
 /// Returns the field of a value, or calls its method with the further arguments.

@@ -39,12 +39,12 @@ pub(super) fn duration(seconds: f64) -> String {
     format!("{}{}", if seconds < 0.0 { "-" } else { "" }, parts.join(" "))
 }
 
-/// Go's format `%.4g`.
+/// Formats a number as Go's `%.4g` does, with four significant digits.
 pub(super) fn four_digits(value: f64) -> String {
     plain_below(1e4, format!("{value:.3e}").parse().expect("it is a number"))
 }
 
-/// Go's format `%v`.
+/// Formats a number as Go's `%v` does, with the fewest digits that identify it.
 pub(super) fn shortest(value: f64) -> String {
     plain_below(1e6, value)
 }

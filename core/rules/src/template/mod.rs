@@ -33,14 +33,15 @@ const PRELUDE: &str = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabel
                        {{$externalURL := .ExternalURL}}{{$value := .Value}}";
 /// The name of the outermost template.
 const NAME: &str = "__alert";
-/// An error may quote a large value, and becomes the text of a label.
+/// The length to which error messages are cut. An error may quote a large value, and becomes the
+/// text of a label.
 const MAX_MESSAGE_CHARS: usize = 500;
-/// The iterations of all loops in one expansion.
+/// The limit for the iterations of all loops in one expansion.
 const MAX_ITERATIONS: u64 = 100_000;
 
 pub struct Template {
     text: String,
-    /// `None` if the text has no actions.
+    /// The parsed template. `None` if the text has no actions, and so expands to itself.
     parsed: Option<gotmpl::Template>,
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Scope<'a> {
 /// timestamp.
 #[derive(Clone, Default)]
 pub(crate) struct Answers {
-    /// The answers to their queries, by the text.
+    /// The results of the templates' queries, by the text of the query.
     by_query: Arc<BTreeMap<String, Result<Value, ExpansionError>>>,
     work: Arc<AtomicUsize>,
 }
@@ -125,7 +126,7 @@ impl Template {
             return Expansion::Failed(error.into());
         }
         let needed = Arc::new(Mutex::new(None));
-        let uses_scope = functions::OF_SCOPE.iter().any(|name| self.text.contains(name));
+        let uses_scope = functions::SCOPE_FUNCTIONS.iter().any(|name| self.text.contains(name));
         let bound =
             uses_scope.then(|| bind(parsed.clone(), scope, answers.clone(), needed.clone()));
         let data = Value::from_entries([
@@ -294,10 +295,12 @@ mod tests {
                 r#"{{{{ $a := "xxxxxxxx" }}}}{{{{ range 60 }}}}{{{{ $a = {step} }}}}{{{{ end }}}}{{{{ $a }}}}"#
             )
         };
-        let calls = String::from_iter((0..60).map(|level| {
-            let call = format!(r#"{{{{ template "t{}" }}}}"#, level + 1);
-            format!(r#"{{{{ define "t{level}" }}}}{call}{call}{{{{ end }}}}"#)
-        }));
+        let calls: String = (0..60)
+            .map(|level| {
+                let call = format!(r#"{{{{ template "t{}" }}}}"#, level + 1);
+                format!(r#"{{{{ define "t{level}" }}}}{call}{call}{{{{ end }}}}"#)
+            })
+            .collect();
         for (template, limit) in [
             (doubling(r#"printf "%s%s" $a $a"#), "template_bytes"),
             (doubling("args $a $a"), "template_work"),

@@ -11,8 +11,11 @@ const ZONE: &str = " +0000 UTC";
 
 /// The time at these seconds since 1970, in UTC and with whole milliseconds.
 pub(super) fn time(seconds: f64) -> Result<Value> {
-    let ns = Some(seconds * 1e9).filter(|ns| ns.abs() < i64::MAX as f64);
-    let ns = ns.ok_or_else(|| fail(format!("{seconds} is no time")))? as i128;
+    let ns = seconds * 1e9;
+    if ns.is_nan() || ns.abs() >= i64::MAX as f64 {
+        return Err(fail(format!("{seconds} is no time")));
+    }
+    let ns = ns as i128;
     let time =
         OffsetDateTime::from_unix_timestamp_nanos(ns / 1_000_000 * 1_000_000).map_err(fail)?;
     Ok(print(time))
@@ -51,7 +54,7 @@ pub(super) fn seconds_of_duration(duration: &str) -> Option<f64> {
 /// Calls a method of a time or of a duration.
 pub(super) fn method(receiver: &str, name: &str, arguments: &[Value]) -> Result<Value> {
     let argument = arguments.first().and_then(Value::as_str);
-    let of_time = |time: OffsetDateTime| {
+    let time_method = |time: OffsetDateTime| {
         Some(match name {
             "Format" => text(format(time, argument?)),
             "Add" => print(time.checked_add(time::Duration::checked_seconds_f64(
@@ -73,7 +76,7 @@ pub(super) fn method(receiver: &str, name: &str, arguments: &[Value]) -> Result<
             _ => return None,
         })
     };
-    let of_duration = |seconds: f64| {
+    let duration_method = |seconds: f64| {
         Some(match name {
             "String" => text(receiver),
             "Hours" => Value::Float(seconds / 3600.0),
@@ -83,8 +86,9 @@ pub(super) fn method(receiver: &str, name: &str, arguments: &[Value]) -> Result<
             _ => return None,
         })
     };
-    let result =
-        parse(receiver).and_then(of_time).or_else(|| of_duration(seconds_of_duration(receiver)?));
+    let result = parse(receiver)
+        .and_then(time_method)
+        .or_else(|| duration_method(seconds_of_duration(receiver)?));
     result.ok_or_else(|| {
         fail(format!("{receiver:?} has no field or method {name} with these arguments"))
     })
@@ -101,7 +105,7 @@ fn parse(printed: &str) -> Option<OffsetDateTime> {
         .ok()
 }
 
-/// Writes a time as the layout writes 15:04:05 on Monday, 2 January 2006.
+/// Formats a time by a Go layout, which shows how 15:04:05 on Monday, 2 January 2006 is written.
 fn format(time: OffsetDateTime, mut layout: &str) -> String {
     let month = time.month().to_string();
     let weekday = time.weekday().to_string();

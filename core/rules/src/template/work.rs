@@ -13,7 +13,7 @@ use tributary_query::RegexBudget;
 
 use super::values::{fail, text};
 
-/// The names of the functions of this module in rewritten templates.
+// The names of the functions of this module in rewritten templates.
 pub(super) const STEP: &str = "_step";
 pub(super) const VALUE: &str = "_value";
 pub(super) const PRINTED: &str = "_printed";

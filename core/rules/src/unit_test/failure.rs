@@ -18,7 +18,8 @@ pub(super) enum TestFailure {
     Rule { rule: String, at_ms: i64, error: String },
     #[error(transparent)]
     Query(#[from] EvaluationError),
-    /// The alerts or the samples, each as a line.
+    /// The alerts or samples that were found differ from the expected ones. Each is given as a line
+    /// of text.
     #[error("the result differs{}", difference(.expected, .found))]
     Differs { expected: BTreeSet<String>, found: BTreeSet<String> },
 }

@@ -23,11 +23,11 @@ use crate::template::External;
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TestFile {
-    /// Patterns, relative to the folder of the test.
+    /// The patterns of the rule files to test, relative to the folder of the test file.
     pub rule_files: Vec<String>,
     evaluation_interval: Option<Millis>,
     group_eval_order: Vec<String>,
-    /// Values may always differ in their last digits.
+    /// Accepted for compatibility and ignored: values may always differ in their last digits.
     #[serde(rename = "fuzzy_compare")]
     _fuzzy_compare: bool,
     tests: Vec<Test>,
@@ -120,7 +120,7 @@ impl TestFile {
         read_yaml(text)
     }
 
-    /// `groups` are those of the rule files.
+    /// Runs all tests of the file against `groups`, the rule groups of its rule files.
     pub async fn run(&self, mut groups: Vec<RuleGroup>) -> Vec<TestOutcome> {
         groups.sort_by_key(|group| {
             self.group_eval_order.iter().position(|name| *name == group.name).unwrap_or(0)
@@ -158,7 +158,7 @@ impl TestFile {
 }
 
 impl Test {
-    /// Returns the cases that fail. An error ends the test.
+    /// Runs the test, and returns a message for each case that fails. An error ends the test early.
     async fn run(
         &self,
         groups: &[RuleGroup],
@@ -212,29 +212,23 @@ impl Test {
         for case in &self.promql_expr_test {
             let checked = case.check(querier, &data, start_ms).await;
             let time = format_duration(case.eval_time.0);
-            failures.extend(
-                checked
-                    .err()
-                    .map(|failure| format!("the query {} at {time}: {failure}", case.expr.trim())),
-            );
+            if let Err(failure) = checked {
+                failures.push(format!("the query {} at {time}: {failure}", case.expr.trim()));
+            }
         }
         Ok(failures)
     }
 
     fn start_ms(&self) -> Result<i64, TestFailure> {
         let Some(text) = &self.start_timestamp else { return Ok(0) };
-        let of_date = || {
-            Some(
-                (OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp_nanos() / 1_000_000)
-                    as i64,
-            )
-        };
-        let of_seconds = text
-            .parse::<f64>()
-            .ok()
-            .filter(|seconds| seconds.abs() < 1e10)
-            .map(|seconds| (seconds * 1000.0) as i64);
-        of_seconds.or_else(of_date).ok_or_else(|| TestFailure::StartTimestamp(text.clone()))
+        if let Ok(seconds) = text.parse::<f64>()
+            && seconds.abs() < 1e10
+        {
+            return Ok((seconds * 1000.0) as i64);
+        }
+        let date = OffsetDateTime::parse(text, &Rfc3339)
+            .map_err(|_| TestFailure::StartTimestamp(text.clone()))?;
+        Ok((date.unix_timestamp_nanos() / 1_000_000) as i64)
     }
 
     fn input(&self, start_ms: i64, interval_ms: i64) -> Result<Results, TestFailure> {
@@ -244,7 +238,9 @@ impl Test {
             let values = notation::values(&input.values).map_err(TestFailure::Notation)?;
             for (step, value) in (0..).zip(values) {
                 let time_ms = start_ms.saturating_add(interval_ms.saturating_mul(step));
-                value.into_iter().for_each(|value| data.add(&labels, time_ms, value));
+                if let Some(value) = value {
+                    data.add(&labels, time_ms, value);
+                }
             }
         }
         Ok(data)
@@ -256,14 +252,18 @@ impl AlertCase {
         let rules = evaluations.iter().flat_map(|evaluation| evaluation.state.rules.values());
         let firing = rules.flat_map(|rule| &rule.alerts).filter(|alert| alert.is_firing());
         let found = firing.filter(|alert| alert.labels.get(ALERT_NAME) == Some(&self.alertname));
-        let found = BTreeSet::from_iter(
-            found.map(|alert| format!("{} {}", alert.labels, alert.annotations)),
-        );
-        let expected = BTreeSet::from_iter(self.exp_alerts.iter().flatten().map(|alert| {
-            let mut labels = alert.exp_labels.clone().unwrap_or_default();
-            labels.set(ALERT_NAME, &self.alertname);
-            format!("{labels} {}", alert.exp_annotations.clone().unwrap_or_default())
-        }));
+        let found: BTreeSet<_> =
+            found.map(|alert| format!("{} {}", alert.labels, alert.annotations)).collect();
+        let expected: BTreeSet<_> = self
+            .exp_alerts
+            .iter()
+            .flatten()
+            .map(|alert| {
+                let mut labels = alert.exp_labels.clone().unwrap_or_default();
+                labels.set(ALERT_NAME, &self.alertname);
+                format!("{labels} {}", alert.exp_annotations.clone().unwrap_or_default())
+            })
+            .collect();
         if found == expected {
             return Ok(());
         }
@@ -279,9 +279,8 @@ impl QueryCase {
         start_ms: i64,
     ) -> Result<(), TestFailure> {
         let found = querier.instant(data, &self.expr, start_ms + self.eval_time.0).await?;
-        let found = BTreeMap::from_iter(
-            found.iter().map(|sample| (sample.labels.clone(), sample.stored_value())),
-        );
+        let found: BTreeMap<_, _> =
+            found.iter().map(|sample| (sample.labels.clone(), sample.stored_value())).collect();
         let expected = self.exp_samples.iter().flatten().map(ExpectedSample::parse);
         let expected = expected.collect::<Result<BTreeMap<_, _>, TestFailure>>()?;
         if found.keys().eq(expected.keys())

@@ -42,18 +42,20 @@ fn incidents(world: &World) -> Vec<Incident> {
 }
 
 fn times(world: &World) -> Vec<(i64, Option<i64>)> {
-    let mut times = Vec::from_iter(
-        incidents(world).iter().map(|of| (seconds(of.since), of.until.map(seconds))),
-    );
+    let mut times: Vec<_> = incidents(world)
+        .iter()
+        .map(|incident| (seconds(incident.since), incident.until.map(seconds)))
+        .collect();
     times.sort_unstable();
     times
 }
 
 /// The start and the end of each alert that was sent since the last call.
 fn alerts(world: &World) -> Vec<(i64, Option<i64>)> {
-    let mut all = Vec::from_iter(world.notified().into_iter().map(|(start, end, _)| (start, end)));
-    all.dedup();
-    all
+    let mut alerts: Vec<_> =
+        world.notified().into_iter().map(|(start, end, _)| (start, end)).collect();
+    alerts.dedup();
+    alerts
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,8 +67,9 @@ async fn an_outage_is_one_alert_within_a_minute_also_after_a_restart() {
     run(&mut world, 10..=120, &failing_s).await;
     assert_eq!(times(&world), [(-1200, Some(-1080)), (60, None)]);
     assert_eq!(alerts(&world), [(60, None)], "an incident in the history is not sent");
-    let ids =
-        |world: &World| Vec::from_iter(incidents(world).into_iter().map(|incident| incident.id));
+    let ids = |world: &World| {
+        incidents(world).into_iter().map(|incident| incident.id).collect::<Vec<_>>()
+    };
     let before = ids(&world);
 
     world.stop_evaluator().await;
@@ -83,7 +86,7 @@ async fn an_outage_is_one_alert_within_a_minute_also_after_a_restart() {
         .samples(&format!("INCIDENTS{{incident='{id}', root='pay', service_name='pay'}}"))
         .await;
     let expected = (60..420).step_by(60).map(|time_s| (time_s, Some(1.0))).chain([(420, None)]);
-    assert_eq!(samples, Vec::from_iter(expected));
+    assert_eq!(samples, expected.collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,8 +134,8 @@ async fn a_silent_edge_is_missing_data_and_a_silent_service_is_an_incident() {
                 assert_eq!(times(&world), if is_edge_silent { vec![] } else { vec![(60, None)] });
             }
         }
-        let all = tributary_incidents::Period { start_ms: 0, end_ms: i64::MAX };
-        let examination = world.core.rules.progress(&Tenant::default()).examination(all);
+        let always = tributary_incidents::Period { start_ms: 0, end_ms: i64::MAX };
+        let examination = world.core.rules.progress(&Tenant::default()).examination(always);
         assert_eq!(examination.missing_data.len(), usize::from(is_edge_silent));
         assert_eq!(incidents(&world).len(), usize::from(!is_edge_silent));
         assert_eq!(world.notified(), [], "nobody has switched notifications on");
@@ -158,15 +161,15 @@ async fn only_late_spans_change_the_revision_of_the_history_and_they_are_examine
     let mut world = world_with("{ availability: off, latency: off }").await;
     let revision = |world: &World| world.core.series.history_revision(&Tenant::default()).unwrap();
     world.deliver(1, spans(-900..=0, &never), 0).await;
-    let of_history = revision(&world);
+    let with_history = revision(&world);
     run(&mut world, 10..=300, &never).await;
-    assert_eq!(revision(&world), of_history, "spans that are on time change nothing");
-    let all = tributary_incidents::Period { start_ms: 0, end_ms: i64::MAX };
-    let checked_at = world.core.rules.progress(&Tenant::default()).examination(all).checked_at;
+    assert_eq!(revision(&world), with_history, "spans that are on time change nothing");
+    let always = tributary_incidents::Period { start_ms: 0, end_ms: i64::MAX };
+    let checked_at = world.core.rules.progress(&Tenant::default()).examination(always).checked_at;
     assert!(seconds(checked_at.unwrap()) >= 270);
 
     world.deliver(1, spans(-2700..=-910, &(-1190..=-1080)), 300).await;
-    assert!(revision(&world) > of_history);
+    assert!(revision(&world) > with_history);
     run(&mut world, 310..=390, &never).await;
     assert_eq!(times(&world), [(-1200, Some(-1080))]);
 }

@@ -56,30 +56,33 @@ impl Story {
                 world.apply(&format!("{groups}, {added}")).await;
             }
             let spans = |service| {
-                let fails =
-                    self.failures.iter().any(|(of, at)| *of == service && at.contains(&end_s));
+                let fails = self
+                    .failures
+                    .iter()
+                    .any(|(failing, at)| *failing == service && at.contains(&end_s));
                 Spans { service, end_s, fast: 10, slow: 0, failed: fails.into() }
             };
             world.deliver(1, [spans("cart")], end_s).await;
             waiting.extend(["pay", "mail"].map(spans));
             if !self.cut.contains(&end_s) {
                 let watermark_s = end_s - self.lag_s;
-                let due =
-                    Vec::from_iter(waiting.extract_if(.., |spans| spans.end_s <= watermark_s));
+                let due: Vec<_> =
+                    waiting.extract_if(.., |spans| spans.end_s <= watermark_s).collect();
                 world.deliver(2, due, watermark_s).await;
             }
         }
         world
     }
 
-    /// Returns the pages, after it has compared all results with those of a run without the cut.
+    /// Returns the pages, after it has compared all results with those of the same story without
+    /// the network partition.
     async fn heals(&self, until_s: i64) -> String {
         let undisturbed = Story { failures: self.failures.clone(), ..Story::default() };
         let expected =
             Box::pin(undisturbed.run(until_s)).await.values(ALL_RESULTS, until_s - 30).await;
         let world = Box::pin(self.run(until_s)).await;
         let found = world.values(ALL_RESULTS, until_s - 30).await;
-        let differences = Vec::from_iter(found.symmetric_difference(&expected).take(9));
+        let differences: Vec<_> = found.symmetric_difference(&expected).take(9).collect();
         assert!(differences.is_empty(), "{differences:?}");
         let backfills = world.core.rules.backfills(&Tenant::default());
         assert!(backfills.iter().all(|backfill| backfill.errors.is_empty()), "{backfills:?}");
@@ -93,8 +96,8 @@ async fn alerts_of_another_site_fire_and_resolve_at_their_usual_times() {
     let usual = Story { failures, cut: NEVER, ..Story::default() };
     let cut = Story { cut: 400..1300, ..usual.clone() };
     let pages = cut.heals(1400).await;
-    let of_cart = pages.lines().filter(|line| !line.contains("CutOff"));
-    assert_eq!(Vec::from_iter(of_cart), Vec::from_iter(usual.run(1400).await.pages().lines()));
+    let cart_pages: Vec<_> = pages.lines().filter(|line| !line.contains("CutOff")).collect();
+    assert_eq!(cart_pages, usual.run(1400).await.pages().lines().collect::<Vec<_>>());
     expect![[r#"
         510 firing TributarySiteCutOff warning
         633 firing Failing cart
@@ -152,7 +155,7 @@ async fn rule_that_is_created_during_the_cut_notifies_only_of_failures_since_the
     let story =
         Story { failures, cut: 400..1300, added_s: Some(800), restarts_s: vec![900], lag_s: 0 };
     let pages = story.run(1400).await.pages();
-    let firing = Vec::from_iter(pages.lines().filter(|line| line.contains("firing Added")));
+    let firing: Vec<_> = pages.lines().filter(|line| line.contains("firing Added")).collect();
     assert!(matches!(firing[..], [only] if only.ends_with("mail")), "{pages}");
 }
 
@@ -226,7 +229,7 @@ async fn outage_is_healed_although_the_core_restarts_during_and_after_it() {
             "1334 firing Failing 2024-10-04T00:10:20Z pay",
         ]
     "#]]
-    .assert_debug_eq(&Vec::from_iter(firing));
+    .assert_debug_eq(&firing.collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
@@ -244,8 +247,8 @@ async fn edge_that_stays_away_holds_its_alerts_until_it_is_removed() {
     let story = Story { failures: vec![("pay", 100..600)], cut: 400..i64::MAX, ..Story::default() };
     let world = story.run(2000).await;
     let notified = world.notified();
-    let of_site = notified.iter().find(|(.., annotations)| annotations.contains("No data"));
-    expect![[r#"{description="The cores see no new failure of its services and jobs, and no recovery. When the data arrives, the rules are evaluated again for this period.",edges="edge-2",services="mail, pay",summary="No data has arrived from edge-2 since 2024-10-04T00:06:30Z."}"#]].assert_eq(&of_site.unwrap().2);
+    let site_alert = notified.iter().find(|(.., annotations)| annotations.contains("No data"));
+    expect![[r#"{description="The cores see no new failure of its services and jobs, and no recovery. When the data arrives, the rules are evaluated again for this period.",edges="edge-2",services="mail, pay",summary="No data has arrived from edge-2 since 2024-10-04T00:06:30Z."}"#]].assert_eq(&site_alert.unwrap().2);
     assert_eq!(notified.iter().filter(|(_, ended, _)| ended.is_some()).count(), 0);
 
     let engine = Engine::default();

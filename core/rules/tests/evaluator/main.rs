@@ -46,7 +46,7 @@ async fn alert_is_pending_fires_keeps_firing_and_is_resolved() {
         [(20, Some(1.0)), (30, Some(1.0)), (40, None)]
     );
     let firing = every_ten_seconds(40, 80).map(|at| (at, Some(1.0))).chain([(90, None)]);
-    assert_eq!(world.samples("ALERTS{alertstate='firing'}").await, Vec::from_iter(firing));
+    assert_eq!(world.samples("ALERTS{alertstate='firing'}").await, firing.collect::<Vec<_>>());
     assert_eq!(
         world.samples("ALERTS_FOR_STATE").await[0],
         (20, Some((START_MS / 1000 + 20) as f64))
@@ -71,11 +71,11 @@ async fn slow_query_of_a_rule_names_its_group_and_its_outcome() {
     let world = World::with_options(&group, options).await;
     world.until(25).await;
     let latest = slow_queries.latest(&Tenant::default(), 0);
-    let of = |query| latest.iter().find(|slow| slow.description.query == query).unwrap();
-    assert_eq!(of("1").description.origin, "rule group g in rules.yml");
-    assert_eq!(of("1").description.requester, Requester::Evaluator);
-    assert_eq!(of("1").description.end_ms, Some(START_MS + 20_000));
-    assert_eq!([of("1").outcome, of(fails).outcome], ["success", "execution"]);
+    let logged = |query| latest.iter().find(|slow| slow.description.query == query).unwrap();
+    assert_eq!(logged("1").description.origin, "rule group g in rules.yml");
+    assert_eq!(logged("1").description.requester, Requester::Evaluator);
+    assert_eq!(logged("1").description.end_ms, Some(START_MS + 20_000));
+    assert_eq!([logged("1").outcome, logged(fails).outcome], ["success", "execution"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,9 +87,11 @@ async fn many_rule_groups_that_write_together_store_all_their_results() {
     };
     let copy = "{ name: copy, interval: 10s, rules: [{ record: copy, expr: r7 }] }";
     let world =
-        World::with(&format!("{copy}, {}", Vec::from_iter((0..100).map(group)).join(", "))).await;
+        World::with(&format!("{copy}, {}", (0..100).map(group).collect::<Vec<_>>().join(", ")))
+            .await;
     world.until(39).await;
-    let from = |n| Vec::from_iter(every_ten_seconds(0, 30).map(|at| (at, Some((at + n) as f64))));
+    let from =
+        |n| every_ten_seconds(0, 30).map(|at| (at, Some((at + n) as f64))).collect::<Vec<_>>();
     for n in 0..100 {
         assert_eq!(world.samples(&format!("r{n}")).await, from(n));
     }
@@ -133,7 +135,7 @@ async fn new_evaluator_catches_up_and_notifies_only_the_end() {
     world.until(615).await;
     assert_eq!(
         world.samples("copy").await,
-        Vec::from_iter(every_ten_seconds(0, 610).map(|at| (at, Some(at as f64))))
+        every_ten_seconds(0, 610).map(|at| (at, Some(at as f64))).collect::<Vec<_>>()
     );
     assert_eq!(
         world.samples("early").await.last(),
@@ -155,7 +157,7 @@ async fn hours_without_an_evaluator_are_left_to_a_backfill() {
     world.until(36_010).await;
     assert_eq!(
         world.samples("elapsed").await,
-        Vec::from_iter((0..=36_000).step_by(300).map(|at| (at, Some(at as f64))))
+        (0..=36_000).step_by(300).map(|at| (at, Some(at as f64))).collect::<Vec<_>>()
     );
     assert_eq!(
         (world.core.rules.backfills(&Tenant::default()).len(), world.group("g").state.gaps),
@@ -217,8 +219,11 @@ async fn a_recorded_histogram_that_is_too_large_costs_only_itself() {
     world.until(25).await;
     let group = world.group("g");
     let error = |index: usize| group.state.of(&group.scheduled.group.rules[index])?.error.clone();
-    let of_tenth = error(0).expect("it says what it has left out");
-    assert!(of_tenth.contains(r#"size="wide""#) && of_tenth.contains("sample_bytes"), "{of_tenth}");
+    let tenth_error = error(0).expect("it says what it has left out");
+    assert!(
+        tenth_error.contains(r#"size="wide""#) && tenth_error.contains("sample_bytes"),
+        "{tenth_error}"
+    );
     assert_eq!(error(1), None);
     assert_eq!(world.samples("tenth{size='narrow'}").await.len(), 2);
     assert_eq!(world.samples("tenth{size='wide'}").await, []);
@@ -274,26 +279,27 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
         slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START_MS)
             .await
             .expect("reads");
-    let of_pay = budgets.iter().filter(|budget| budget.service == "pay");
+    let pay_budgets = budgets.iter().filter(|budget| budget.service == "pay");
     assert_eq!(
-        Vec::from_iter(of_pay.map(|budget| (budget.requests, budget.bad, budget.allowed()))),
+        pay_budgets
+            .map(|budget| (budget.requests, budget.bad, budget.allowed()))
+            .collect::<Vec<_>>(),
         [(1000.0, 23.0, 1.0), (1000.0, 7.0, 10.0)]
     );
 
-    let (of_mail, _) =
+    let (mail_budgets, _) =
         slo::budgets(&world.core.series, &tenant, &naming, &objectives, Some("mail"), START_MS)
             .await
             .expect("reads");
-    assert_eq!(of_mail, budgets[..2]);
+    assert_eq!(mail_budgets, budgets[..2]);
 
     let firing = |group| {
         let group = world.group(group);
         let rules = group.scheduled.group.rules.iter().filter_map(|rule| group.state.of(rule));
-        Vec::from_iter(
-            rules
-                .flat_map(|state| &state.alerts)
-                .filter_map(|alert| Some(alert.labels.get("service_name")?.to_owned())),
-        )
+        rules
+            .flat_map(|state| &state.alerts)
+            .filter_map(|alert| Some(alert.labels.get("service_name")?.to_owned()))
+            .collect::<Vec<_>>()
     };
     assert_eq!(
         [firing("alerts"), firing("alerts without notifications")],
@@ -325,7 +331,7 @@ async fn alerts_name_the_window_that_fires_without_a_query_of_their_own() {
         assert_eq!(alert.labels.get("window"), None);
         [alert.labels.get("service_name").unwrap(), alert.annotations.get("window").unwrap()]
     });
-    assert_eq!(Vec::from_iter(windows), [["earlier", "6h"], ["now", "1h"]]);
+    assert_eq!(windows.collect::<Vec<_>>(), [["earlier", "6h"], ["now", "1h"]]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -373,11 +379,11 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
         slo::budgets(&world.core.series, &tenant, &Naming::default(), &objectives, None, START_MS)
             .await
             .unwrap();
-    let of_latency = budgets
-        .iter()
-        .filter_map(|of| Some((of.objective.within_ms?, of.objective.is_derived, of.bad)));
+    let latency_budgets = budgets.iter().filter_map(|budget| {
+        Some((budget.objective.within_ms?, budget.objective.is_derived, budget.bad))
+    });
     assert_eq!(
-        Vec::from_iter(of_latency),
+        latency_budgets.collect::<Vec<_>>(),
         [(1000, false, 0.0), (1000, false, 50.0), (5000, true, 0.0)]
     );
     assert_eq!(world.core.rules.unreadable(&tenant), [""; 0]);

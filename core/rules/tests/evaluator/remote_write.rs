@@ -99,10 +99,10 @@ async fn world_with(server: &Arc<Server>, resend: Duration) -> World {
 /// Delivers the windows of a range of time at its end.
 async fn deliver(world: &mut World, from_s: i64, to_s: i64) {
     world.until(to_s + 2).await;
-    let of_window = |end_s| {
+    let window_spans = |end_s| {
         ["cart", "shop"].map(|service| Spans { service, end_s, fast: 3, slow: 1, failed: 1 })
     };
-    world.deliver(1, (from_s..=to_s).step_by(10).flat_map(of_window), to_s).await;
+    world.deliver(1, (from_s..=to_s).step_by(10).flat_map(window_spans), to_s).await;
 }
 
 async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
@@ -119,13 +119,14 @@ async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
         stored.iter().any(|series| !series.natives.is_empty()),
         "the rule has recorded histograms"
     );
-    let stored = Samples::from_iter(
-        stored
-            .iter()
-            .map(|series| (SeriesId::of(&tenant, &series.labels), series.points().collect())),
-    );
+    let stored: Samples = stored
+        .iter()
+        .map(|series| (SeriesId::of(&tenant, &series.labels), series.points().collect()))
+        .collect();
     let mut sent = server.samples.lock().clone();
-    sent.values_mut().for_each(|points| points.retain(|point| point.0 <= end));
+    for points in sent.values_mut() {
+        points.retain(|point| point.0 <= end);
+    }
     assert_eq!(sent, stored);
 }
 

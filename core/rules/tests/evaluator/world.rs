@@ -289,13 +289,11 @@ impl World {
         let matchers = parse_selector(selector).expect("valid");
         let selection =
             Selection { tenant: Tenant::default(), matchers, start: 0, end: self.clock.now_ms() };
-        let all = self.core.series.select(&selection).await.expect("reads").series;
-        assert!(all.len() <= 1, "{all:?}");
-        let points = all.iter().flat_map(|series| series.times.iter().zip(&series.values));
+        let found = self.core.series.select(&selection).await.expect("reads").series;
+        assert!(found.len() <= 1, "{found:?}");
+        let points = found.iter().flat_map(|series| series.times.iter().zip(&series.values));
         points
-            .map(|(time_ms, value)| {
-                (seconds(*time_ms), Some(*value).filter(|value| !value.is_nan()))
-            })
+            .map(|(time_ms, value)| (seconds(*time_ms), (!value.is_nan()).then_some(*value)))
             .collect()
     }
 
@@ -304,15 +302,15 @@ impl World {
             .rules
             .groups(&Tenant::default())
             .into_iter()
-            .find(|of| of.scheduled.group.name == name)
+            .find(|status| status.scheduled.group.name == name)
             .expect("it exists")
     }
 
     /// The notifications since the last call, without repetitions.
     pub(crate) fn notified(&self) -> Notified {
-        let mut all = std::mem::take(&mut *self.sent.notified.lock());
-        all.dedup();
-        all
+        let mut notified = std::mem::take(&mut *self.sent.notified.lock());
+        notified.dedup();
+        notified
     }
 
     /// The labels of all alerts that were ever sent.
@@ -323,7 +321,7 @@ impl World {
     /// A line for each time that an alert was first sent as firing, or as resolved.
     pub(crate) fn pages(&self) -> String {
         let line = |(at_s, (labels, is_firing)): &(i64, (Labels, bool))| {
-            let values = Vec::from_iter(labels.iter().map(|(_, value)| value)).join(" ");
+            let values = labels.iter().map(|(_, value)| value).collect::<Vec<_>>().join(" ");
             format!("{at_s} {} {values}\n", if *is_firing { "firing" } else { "resolved" })
         };
         self.sent.changes.lock().iter().map(line).collect()
@@ -338,17 +336,17 @@ impl World {
         let matchers = parse_selector(selector).expect("valid");
         let end = START_MS + 1000 * until_s;
         let selection = Selection { tenant: Tenant::default(), matchers, start: 0, end };
-        let mut all = BTreeSet::new();
+        let mut values = BTreeSet::new();
         for series in self.core.series.select(&selection).await.expect("reads").series {
             for (time_ms, value) in series.points().filter(|(_, value)| !value.float().is_nan()) {
-                all.insert((
+                values.insert((
                     series.labels.clone(),
                     seconds(time_ms),
                     format!("{:.9}", value.float()),
                 ));
             }
         }
-        all
+        values
     }
 }
 

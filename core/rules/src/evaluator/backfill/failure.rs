@@ -11,7 +11,7 @@ use crate::evaluator::role::{Deposed, WriteError};
 pub(super) enum Failure {
     #[error("this core no longer evaluates the rules")]
     Deposed,
-    /// A smaller chunk may succeed.
+    /// The query of a chunk has exceeded a limit or timed out. A smaller chunk may succeed.
     #[error(transparent)]
     TooLarge(QueryError),
     #[error(transparent)]

@@ -33,9 +33,9 @@ use crate::cluster::document::{Kind, pack, unpack};
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::definition::Rule;
 
-/// The timestamps of the first chunk, and of the largest. Chunks grow while they are small and
-/// quick.
+/// The number of timestamps in the first chunk. Chunks grow while they are small and quick.
 const FIRST_STEPS: i64 = 64;
+/// The largest number of timestamps in one chunk.
 const MAX_STEPS: i64 = 8192;
 const SMALL_CHUNK_POINTS: usize = 200_000;
 const QUICK_CHUNK: Duration = Duration::from_secs(1);
@@ -49,10 +49,10 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 const CONCURRENT_HEALINGS: usize = 2;
 /// How long a backfill is listed after it was ordered, if it has finished.
 const LISTED_MS: i64 = 7 * DAY_MS;
-/// The errors that a backfill keeps.
+/// The largest number of errors that a backfill keeps.
 const MAX_ERRORS: usize = 20;
 
-/// Carries out the backfills under one kind of keys.
+/// Carries out the backfills of one kind: those that operators order, or those that heal outages.
 pub(super) async fn run(context: Arc<Context>, kind: Kind) -> Result<(), Deposed> {
     context.role.fence_shards().await;
     let busy = Mutex::default();
@@ -60,7 +60,7 @@ pub(super) async fn run(context: Arc<Context>, kind: Kind) -> Result<(), Deposed
     try_join_all((0..workers).map(|_| work(&context, kind, &busy))).await.map(drop)
 }
 
-/// Carries out one backfill after the other. `busy` has the tenants of all workers.
+/// Carries out one backfill after the other. `busy` has the tenants that any worker is working on.
 async fn work(
     context: &Context,
     kind: Kind,
@@ -68,14 +68,14 @@ async fn work(
 ) -> Result<(), Deposed> {
     loop {
         let book = context.rules.cluster.rule_states();
-        let all = kind
+        let next = kind
             .all(&book.states)
-            .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)));
-        let needs_work = |(tenant, order): &(_, Backfill)| {
-            (!order.is_finished || order.ordered_ms < context.now_ms() - LISTED_MS)
-                && !busy.lock().contains(tenant)
-        };
-        let next = all.filter(needs_work).min_by_key(|(_, order)| order.ordered_ms);
+            .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)))
+            .filter(|(tenant, order)| {
+                (!order.is_finished || order.ordered_ms < context.now_ms() - LISTED_MS)
+                    && !busy.lock().contains(tenant)
+            })
+            .min_by_key(|(_, order)| order.ordered_ms);
         let Some((tenant, order)) = next else {
             sleep(4 * POLL_INTERVAL).await;
             continue;
@@ -108,10 +108,13 @@ impl BackfillTask<'_> {
         let context = self.context;
         let catalogue = context.rules.catalogue();
         let groups = catalogue.in_order_of_inputs(&self.tenant);
-        let rules =
-            groups.iter().flat_map(|of| self.rules_of(of).into_iter().map(|rule| (&***of, rule)));
-        let rules = Vec::from_iter(rules);
-        let all = Vec::from_iter(groups.iter().flat_map(|group| &group.group.rules));
+        let mut rules = Vec::<(&ScheduledGroup, &Rule)>::new();
+        for scheduled in &groups {
+            for rule in self.rules_of(scheduled) {
+                rules.push((scheduled, rule));
+            }
+        }
+        let all_rules: Vec<_> = groups.iter().flat_map(|group| &group.group.rules).collect();
         let mut failed = Vec::<&Rule>::new();
         for (number, &(scheduled, rule)) in rules.iter().enumerate() {
             let id = scheduled.id_of(rule);
@@ -124,7 +127,7 @@ impl BackfillTask<'_> {
                 context,
                 scheduled,
                 rule,
-                namesakes: all.iter().copied().filter(is_namesake).collect(),
+                namesakes: all_rules.iter().copied().filter(is_namesake).collect(),
                 heals: self.order.heals(),
                 oversized: Default::default(),
                 replay: Default::default(),
@@ -132,7 +135,7 @@ impl BackfillTask<'_> {
             let outcome = match failed.iter().find(|failed| rule.reads(failed)) {
                 Some(input) => Err(Failure::InputFailed(input.name.clone())),
                 None if rule.reads(rule) => Err(Failure::ReadsItself),
-                None => self.fill(fill, (number, rules.len())).await,
+                None => self.fill(fill, number, rules.len()).await,
             };
             match outcome {
                 Ok(()) => drop(self.order.done.insert(id)),
@@ -161,11 +164,13 @@ impl BackfillTask<'_> {
         scheduled.group.rules.iter().filter(is_fed).collect()
     }
 
-    /// Fills in one rule, which is at this position among those of the backfill.
+    /// Fills in one rule, which has the index `number` among the `rule_count` rules of the
+    /// backfill.
     async fn fill(
         &mut self,
         mut fill: RuleFill<'_>,
-        (number, of): (usize, usize),
+        number: usize,
+        rule_count: usize,
     ) -> Result<(), Failure> {
         let RuleFill { scheduled, rule, .. } = fill;
         let id = scheduled.id_of(rule);
@@ -196,7 +201,8 @@ impl BackfillTask<'_> {
                     }
                     start = chunk.end + step;
                     let share = (start - first_ms) as f64 / (last_ms + step - first_ms) as f64;
-                    self.order.permille = (1000.0 * (number as f64 + share) / of as f64) as u32;
+                    self.order.permille =
+                        (1000.0 * (number as f64 + share) / rule_count as f64) as u32;
                     self.order.position = Some((id, start));
                     if self.saved.elapsed() >= SAVE_EVERY {
                         self.save().await?;
@@ -204,7 +210,9 @@ impl BackfillTask<'_> {
                 }
             }
         }
-        fill.oversized.into_error().iter().for_each(|error| self.add_error(rule, error));
+        if let Some(error) = fill.oversized.into_error() {
+            self.add_error(rule, &error);
+        }
         Ok(())
     }
 

@@ -11,12 +11,12 @@ use super::samples::Samples;
 use crate::definition::{ALERTS_FOR_STATE, Alerting, Rule};
 use crate::evaluation::{Alert, EvaluationError, Inputs, PresentAlerts, Results, is_stale};
 
-/// The alerts of a rule from one chunk to the next.
+/// The alerts that a backfill carries from one chunk of a rule to the next.
 #[derive(Clone, Default)]
 pub(super) struct Replay {
     /// The pending and firing alerts. `None` before the first chunk.
     alerts: Option<Vec<Alert>>,
-    /// Those of them that have fired at their time.
+    /// The labels of the active alerts that the stored series show to have fired at their time.
     fired: BTreeSet<Labels>,
 }
 
@@ -25,7 +25,8 @@ pub(super) struct Chunk<'a> {
     pub(super) rule: &'a Rule,
     pub(super) alerting: &'a Alerting,
     pub(super) inputs: Inputs<'a>,
-    /// They begin with the timestamp before the chunk, as `found` and `stored` do.
+    /// The timestamps to evaluate. They begin with the one before the chunk, as `found` and
+    /// `stored` do.
     pub(super) steps: Steps,
     pub(super) found: &'a [RangeSeries],
     pub(super) stored: &'a Samples,
@@ -44,7 +45,7 @@ impl Replay {
         let advance = async |alerts: &mut Vec<Alert>, time_ms| {
             let sample =
                 |&(labels, value): &(&Labels, _)| Sample::float(labels.clone(), time_ms, value);
-            let found = Vec::from_iter(found.get(&time_ms).into_iter().flatten().map(sample));
+            let found: Vec<_> = found.get(&time_ms).into_iter().flatten().map(sample).collect();
             let inputs = Inputs { time_ms, ..chunk.inputs };
             inputs
                 .advance_alerts(chunk.rule, chunk.alerting, &found, alerts, &Results::default())
@@ -85,7 +86,8 @@ impl Replay {
         Ok((samples, missed))
     }
 
-    /// `time_ms` is that of the last evaluation.
+    /// The alerts that are active at the end of the replay. `time_ms` is the time of its last
+    /// evaluation.
     pub(super) fn present(&self, time_ms: i64) -> PresentAlerts {
         let alerts = self.alerts.iter().flatten();
         let active = alerts.map(|alert| (alert.clone(), self.fired.contains(&alert.labels)));
@@ -110,7 +112,7 @@ impl Chunk<'_> {
     fn first_alerts(&self, found: &[Alert]) -> Vec<Alert> {
         let time_ms = self.steps.start;
         let now_ms = time_ms + self.inputs.group.query_offset_ms;
-        let found = BTreeSet::from_iter(found.iter().map(|alert| &alert.labels));
+        let found: BTreeSet<_> = found.iter().map(|alert| &alert.labels).collect();
         let states =
             self.stored.keys().filter(|labels| labels.get(METRIC_NAME) == Some(ALERTS_FOR_STATE));
         let alerts = states.filter_map(|labels| {

@@ -16,7 +16,7 @@ use crate::cluster::backfill::Backfill;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::definition::{ALERT_STATE, ALERTS_FOR_STATE, Rule};
 use crate::evaluation::{Correction, Gap, Inputs, Oversized, Points};
-use crate::evaluator::context::{Context, POLL_INTERVAL};
+use crate::evaluator::context::{Context, CorrectionRequest, POLL_INTERVAL};
 use crate::evaluator::outages;
 use crate::evaluator::readiness::{Absent, Waiting};
 
@@ -33,7 +33,8 @@ pub(super) struct RuleFill<'a> {
 }
 
 impl RuleFill<'_> {
-    /// Returns the number of points in the chunk. After an error, it can be repeated.
+    /// Computes and writes one chunk, and returns its number of points. After an error, the call
+    /// can be repeated.
     pub(super) async fn fill(&mut self, chunk: Steps, is_last: bool) -> Result<usize, Failure> {
         let RuleFill { context, scheduled, rule, .. } = *self;
         let absent = self.await_data(chunk.end).await?;
@@ -155,7 +156,9 @@ impl RuleFill<'_> {
         let task = positions.lock().get(&self.scheduled.key).map(|own| own.corrections.clone());
         let (saved, is_saved) = oneshot::channel();
         let task = task.ok_or(Failure::GroupDeleted)?;
-        task.send((self.rule.id, correction, saved)).await.map_err(|_| Failure::GroupDeleted)?;
+        task.send(CorrectionRequest { rule: self.rule.id, correction, saved })
+            .await
+            .map_err(|_| Failure::GroupDeleted)?;
         is_saved.await.map_err(|_| Failure::GroupDeleted)
     }
 
@@ -179,7 +182,9 @@ impl RuleFill<'_> {
             };
             let id = SeriesId::of(tenant, &labels);
             let wanted = wanted.entry(labels).or_default();
-            replaced.extend(samples::reconcile(wanted, &old, may_vanish, chunk.step).then_some(id));
+            if samples::reconcile(wanted, &old, may_vanish, chunk.step) {
+                replaced.push(id);
+            }
         }
         // The results in memory are outdated now, so their readers have to ask the shards.
         if let Some(position) = context.positions.lock().get_mut(&scheduled.key) {

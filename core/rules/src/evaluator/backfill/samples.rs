@@ -15,31 +15,31 @@ pub(super) fn recorded(
     rule: &Rule,
     computed: Vec<RangeSeries>,
 ) -> Result<Samples, EvaluationError> {
-    let mut all = Samples::new();
+    let mut samples = Samples::new();
     for computed in computed {
         let points = computed.stored_points();
         let labels = rule.recorded(computed.labels);
-        let series = all.entry(labels.clone()).or_default();
+        let series = samples.entry(labels.clone()).or_default();
         for (time_ms, value) in points {
             if series.insert(time_ms, value).is_some() {
                 return Err(EvaluationError::SameLabels(labels));
             }
         }
     }
-    Ok(all)
+    Ok(samples)
 }
 
 /// Adds a stale marker after each end of a series, and removes all that is outside the chunk.
 pub(super) fn finish(points: &mut Points, chunk: Steps) {
-    for time_ms in Vec::from_iter(points.keys().copied()) {
+    for time_ms in points.keys().copied().collect::<Vec<_>>() {
         points.entry(time_ms + chunk.step).or_insert(SampleValue::STALE);
     }
     points.retain(|time_ms, _| (chunk.start..=chunk.end).contains(time_ms));
 }
 
-/// Turns the samples that a series should have into those that have to be written. Returns whether
-/// the `old` ones have to be deleted first. `may_vanish`: whether the old value of a timestamp goes
-/// if there is no new one.
+/// Reduces the samples that a series should have to those that have to be written. Returns whether
+/// the `old` ones have to be deleted first. `may_vanish` tells whether the old value of a timestamp
+/// is removed if there is no new one.
 pub(super) fn reconcile(
     wanted: &mut Points,
     old: &Points,

@@ -7,11 +7,12 @@ use crate::cluster::incidents::INCIDENTS;
 use crate::evaluation::GroupState;
 use crate::evaluator::notification::{Notification, VALID_MS, with_tenant};
 
-/// An SLO's alert fires for as long as its shorter window has the incident.
+/// How long after its end an incident can explain an SLO's alert. The alert fires for as long as
+/// its shorter window contains the incident.
 const SLO_WINDOW_MS: i64 = 6 * 3_600_000;
 
-/// The services of one incident get slow enough for a record one after the other, and their records
-/// are then merged. So only an outage is sent before this time has passed.
+/// The delay of an incident's first alert, unless it is an outage. The services of one incident get
+/// slow enough for a record one after the other, and their records are merged within this time.
 const MERGING_MS: i64 = 2 * 60_000;
 
 /// Whether the first alert of an incident that goes on can be sent.
@@ -23,8 +24,8 @@ fn is_outage(incident: &Incident) -> bool {
     matches!(incident.kind, ChangeKind::Failures | ChangeKind::Stopped) && !incident.is_drift
 }
 
-/// An Alertmanager knows an alert by its labels. So they have nothing that a revision may change,
-/// and stay as they are when the incident gets worse.
+/// The labels of an incident's alert. An Alertmanager identifies an alert by its labels, so they
+/// have nothing that a revision may change, and stay as they are when the incident gets worse.
 pub(super) fn alert_labels(incident: &Incident) -> Labels {
     Labels::from_pairs([
         ("alertname", "Incident"),
@@ -34,7 +35,7 @@ pub(super) fn alert_labels(incident: &Incident) -> Labels {
     ])
 }
 
-/// `url` is that of the web UI.
+/// Builds the notification for an incident. `url` is the address of the web UI.
 pub(super) fn notification(
     record: &Record,
     tenant: &Tenant,
@@ -43,9 +44,9 @@ pub(super) fn notification(
 ) -> Notification {
     let Incident { id, root, text, since, until, state, revisions, impact, .. } = &record.incident;
     let list = |names: &std::collections::BTreeSet<String>| {
-        Vec::from_iter(names.iter().map(String::as_str)).join(", ")
+        names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
     };
-    let withdrawal = revisions.last().filter(|_| *state == IncidentState::Withdrawn);
+    let withdrawal = if *state == IncidentState::Withdrawn { revisions.last() } else { None };
     let annotations = Labels::from_pairs([
         ("summary", text.clone()),
         (
@@ -79,9 +80,9 @@ pub(in crate::evaluator) fn link_slo_alerts(
         !record.is_withdrawn()
             && record.incident.until.is_none_or(|until| until > now_ms - SLO_WINDOW_MS)
     };
-    let mut records = Vec::from_iter(records.iter().filter(is_recent));
+    let mut records: Vec<_> = records.iter().filter(is_recent).collect();
     records.sort_by(|a, b| a.order(b));
-    let changes = Vec::from_iter(records.iter().flat_map(|record| record.changes(&[])));
+    let changes: Vec<_> = records.iter().flat_map(|record| record.changes(&[])).collect();
     for alert in state
         .rules
         .values_mut()

@@ -1,5 +1,5 @@
-//! The evaluator's search for incidents. The crate `explain` decides what an incident is. This
-//! module decides when it is searched, stores the records, and notifies.
+//! The evaluator's search for incidents. The crate `tributary-incidents` decides what an incident
+//! is. This module decides when it is searched, stores the records, and notifies.
 
 mod alerts;
 mod present;

@@ -7,14 +7,15 @@ use tributary_metadata::EdgeMember;
 use tributary_query::source::MAX_HOLD_MS;
 use tributary_query::span_series::Freshness;
 
-/// An SDK sends a span some seconds after its end, when its window has been flushed once already. A
-/// step waits for the next flush.
+/// How long a step waits beyond the watermarks, which is until the next flush. An SDK sends a span
+/// some seconds after its end, when its window has been flushed once already.
 pub(super) const SETTLE_MS: i64 = 10_000;
 /// A region whose edges have all signed off lacks data for this long. By then its services are
 /// forgotten, so they do not count as stopped.
 const SIGNED_OFF_MS: i64 = 4 * 3_600_000;
 
-/// `edges` are the registered ones, by their ids.
+/// Computes up to when the data can be examined, and the gaps of the regions that lack data.
+/// `edges` are the registered edges, by their ids.
 pub(super) fn present(
     freshness: &Freshness,
     edges: &BTreeMap<String, EdgeMember>,
@@ -50,7 +51,10 @@ pub(super) fn present(
             || edges.values().any(|other| other.is_awaited() && other.region == member.region);
         let signed_off_ms =
             member.signed_off_ms.filter(|time_ms| *time_ms > now_ms - SIGNED_OFF_MS);
-        if let Some(time_ms) = signed_off_ms.filter(|_| !member.is_core() && !is_replaced()) {
+        if let Some(time_ms) = signed_off_ms
+            && !member.is_core()
+            && !is_replaced()
+        {
             lacks(&member.region, time_ms - STEP_MS);
         }
     }

@@ -29,24 +29,30 @@ use crate::slo::Objectives;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The backoff after a read has failed.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
-/// While late data is arriving, an edge flushes at least once between two checks for it.
+/// The interval of the checks for late data while it is arriving. An edge flushes at least once in
+/// this time.
 const GROWING_CHECK_INTERVAL: Duration = Duration::from_secs(11);
-/// The intervals of the other checks. One that takes long is followed by a pause of so many times
-/// its duration.
+/// The interval of the checks for late data in the task's first minute.
 const QUICK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// The usual interval of the checks for late data.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// The interval is at least this times the number of tenants, so that all their checks together
-/// cost little.
+/// The interval of the checks is at least this times the number of tenants, so that all their
+/// checks together cost little.
 const CHECK_INTERVAL_PER_TENANT: Duration = Duration::from_millis(500);
+/// A check for late data is followed by a pause of at least this many times its duration.
 const CHECK_PAUSE_FACTOR: u32 = 400;
+/// The factor that replaces `CHECK_PAUSE_FACTOR` while late data is arriving.
 const GROWING_PAUSE_FACTOR: u32 = 40;
-/// A check also takes long while a shard has no leader, which must not suspend them for hours.
+/// The longest pause between two checks. A check also takes long while a shard has no leader, which
+/// must not suspend the checks for hours.
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(15 * 60);
 /// How long the checks wait for the next step to confirm again that the history is unchanged.
 const UNCHANGED_PAUSE: Duration = Duration::from_millis(3 * STEP_MS as u64 / 2);
-/// A search with less state computes too briefly to be worth a thread of its own.
+/// The size of a tenant's state from which on its search runs off the async runtime. A search with
+/// less state computes too briefly to be worth a thread of its own.
 const LARGE_STATE_BYTES: usize = 256 << 10;
-/// In its first minute, the task checks at the quick interval, since a new node often gets history.
+/// The time after its start in which the task checks at the quick interval, since a new node often
+/// receives history.
 const YOUNG: Duration = Duration::from_secs(60);
 /// An alert is repeated for this long after it was last known to fire: as resolved, in case an
 /// Alertmanager was unreachable, or as firing, while the search fails.
@@ -70,7 +76,7 @@ pub(in crate::evaluator) struct IncidentTask {
     /// Whether all shards could be read a moment ago.
     has_all_shards: bool,
     began: Instant,
-    /// When it next looks for late data, by its priority.
+    /// When the task next checks for late data, indexed by priority.
     check_at: [Instant; 2],
     /// Until this time the checks wait, since the last step has shown that the history is unchanged.
     unchanged_until: Instant,
@@ -84,7 +90,7 @@ enum Work<'a> {
 }
 
 impl IncidentTask {
-    /// Ends when the tenant has been removed.
+    /// Searches the incidents of a tenant until the tenant is removed.
     pub(in crate::evaluator) async fn run(
         context: Arc<Context>,
         tenant: Tenant,
@@ -142,7 +148,7 @@ impl IncidentTask {
         Ok(())
     }
 
-    /// `None` while no shard can be read.
+    /// The data that can be examined now. `None` while no shard can be read.
     async fn present(&mut self) -> Option<Present> {
         let freshness = self.context.freshness().await;
         let metadata = self.context.rules.cluster.metadata();
@@ -152,8 +158,8 @@ impl IncidentTask {
         let has_spans =
             |edge: &EdgeWatermark| edge.feed.series(&self.tenant, FeedKind::Spans).next().is_some();
         let edges = std::mem::take(&mut freshness.edges).into_iter();
-        let edges =
-            edges.filter(|edge| Delay::of(edge, &freshness) == Delay::OnTime || has_spans(edge));
+        let edges = edges
+            .filter(|edge| Delay::for_edge(edge, &freshness) == Delay::OnTime || has_spans(edge));
         freshness.edges = edges.collect();
         let mut members = metadata.edges.clone();
         members.retain(|_, edge| metadata.may_feed(edge, &self.tenant));
@@ -175,7 +181,8 @@ impl IncidentTask {
         Priority::ALL.into_iter().map(check).chain(ready.map(replay)).collect()
     }
 
-    /// Delays the next work of a kind, the more the longer the last has taken.
+    /// Schedules the next work of the same kind. The longer the last has taken, the longer the
+    /// pause.
     fn pause_after(&mut self, work: Work<'_>, duration: Duration) {
         match work {
             Work::Follow(_) => self.compare_history(),
@@ -201,7 +208,8 @@ impl IncidentTask {
     fn compare_history(&mut self) {
         // A step that lacks some data leaves it to the checks, although it was not late.
         let is_complete = self.has_all_shards && self.error.is_none();
-        let revision = self.context.source.history_revision(&self.tenant).filter(|_| is_complete);
+        let revision = self.context.source.history_revision(&self.tenant);
+        let revision = if is_complete { revision } else { None };
         let now = Instant::now();
         if self.watcher.confirm_history(revision, self.context.now_ms()) {
             if self.began.elapsed() > YOUNG {
@@ -263,7 +271,9 @@ impl IncidentTask {
         });
         let error =
             context.search(tenant, origin, timed).await.err().map(|error| error.to_string());
-        if let Some(error) = error.as_ref().filter(|_| self.error.is_none()) {
+        if let Some(error) = &error
+            && self.error.is_none()
+        {
             warn!(tenant = %self.tenant, error, "the search for incidents has failed, and is tried again");
         }
         self.error = error;
@@ -277,13 +287,14 @@ impl IncidentTask {
         Ok(())
     }
 
-    /// A tenant may take the memory that the others leave, and at least an equal share.
+    /// The memory limit of this tenant's search: what the other tenants leave of the budget, and at
+    /// least an equal share.
     fn memory_share_bytes(&self) -> usize {
         let budget = self.context.rules.options.incidents_bytes;
-        let all = self.context.metrics.examinations.lock();
-        let others = all.iter().filter(|(tenant, _)| **tenant != self.tenant);
+        let examinations = self.context.metrics.examinations.lock();
+        let others = examinations.iter().filter(|(tenant, _)| **tenant != self.tenant);
         let used = others.map(|(_, other)| other.bytes).sum();
-        budget.saturating_sub(used).max(budget / all.len().max(1))
+        budget.saturating_sub(used).max(budget / examinations.len().max(1))
     }
 
     async fn save(&mut self) -> Result<(), Deposed> {
@@ -293,8 +304,8 @@ impl IncidentTask {
         let mut states = DocumentChanges::new();
         for (id, record) in watcher.take_unsaved() {
             let key = Kind::Incident.key(tenant, &id);
-            if let Some(new) =
-                record.filter(|_| !context.rules.cluster.rule_states().states.contains_key(&key))
+            if let Some(new) = record
+                && !context.rules.cluster.rule_states().states.contains_key(&key)
             {
                 info!(%tenant, id, "an incident was found: {}", new.incident.text);
             }
@@ -333,7 +344,7 @@ impl IncidentTask {
         !text.is_empty() && Objectives::parse(&text).is_ok_and(|given| given.notifies_incidents())
     }
 
-    /// Lets the alerts of the incidents that go on fire.
+    /// Marks the alerts of ongoing incidents as firing, and saves the labels of new ones.
     async fn fire(&mut self) -> Result<(), Deposed> {
         let now_ms = self.context.now_ms();
         let notifies =
@@ -348,10 +359,14 @@ impl IncidentTask {
                 && (!is_new || is_due(incident, now_ms))
             {
                 self.firing_ms.insert(incident.id.clone(), now_ms);
-                new.extend(is_new.then(|| (incident.id.clone(), alert_labels(incident))));
+                if is_new {
+                    new.push((incident.id.clone(), alert_labels(incident)));
+                }
             }
         }
-        new.into_iter().for_each(|(id, labels)| self.watcher.set_alert_labels(&id, labels));
+        for (id, labels) in new {
+            self.watcher.set_alert_labels(&id, labels);
+        }
         // The next evaluator has to send the same labels.
         self.save().await
     }
@@ -365,7 +380,8 @@ impl IncidentTask {
             self.firing_ms.contains_key(&record.incident.id)
                 && (!record.is_ongoing() || record.last_ms() > self.shown_after_ms)
         });
-        let due = Vec::from_iter(due.map(|record| notification(record, &self.tenant, url, now_ms)));
+        let due: Vec<_> =
+            due.map(|record| notification(record, &self.tenant, url, now_ms)).collect();
         let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
         self.context.alertmanagers.notify(&role, &due);
     }
@@ -377,13 +393,16 @@ pub(in crate::evaluator) async fn forget_removed_tenants(
 ) -> Result<(), Deposed> {
     loop {
         let catalogue = context.rules.catalogue();
-        let tenants = BTreeSet::from_iter(catalogue.tenants());
+        let tenants: BTreeSet<_> = catalogue.tenants().collect();
         let book = context.rules.cluster.rule_states();
-        let removed = [Kind::Incident, Kind::Examination].into_iter().flat_map(|kind| {
-            let removed = kind.all(&book.states).filter(|(tenant, ..)| !tenants.contains(tenant));
-            removed.map(move |(tenant, name, _)| (kind.key(&tenant, name), None))
-        });
-        let removed = DocumentChanges::from_iter(removed);
+        let removed: DocumentChanges = [Kind::Incident, Kind::Examination]
+            .into_iter()
+            .flat_map(|kind| {
+                let removed =
+                    kind.all(&book.states).filter(|(tenant, ..)| !tenants.contains(tenant));
+                removed.map(move |(tenant, name, _)| (kind.key(&tenant, name), None))
+            })
+            .collect();
         if !removed.is_empty() {
             context.role.save(removed).await?;
         }

@@ -31,7 +31,7 @@ pub(in crate::evaluator) async fn watch_edges(context: Arc<Context>) -> Result<(
         sleep(LOOK_EVERY).await;
         let freshness = context.freshness().await;
         let now_ms = context.now_ms();
-        let mut late = Vec::from_iter(late_edges(&freshness).cloned());
+        let mut late: Vec<_> = late_edges(&freshness).cloned().collect();
         super::note(&context, &late, now_ms).await?;
         // All edges seem late just after the cluster was down, and while a shard is.
         if now_ms - context.began_ms >= PATIENCE_MS && freshness.has_all_shards {
@@ -96,8 +96,8 @@ fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -
 }
 
 fn list<'a>(names: impl Iterator<Item = &'a String>) -> String {
-    let names = BTreeSet::from_iter(names.map(String::as_str).filter(|name| !name.is_empty()));
-    let listed = Vec::from_iter(names.iter().copied().take(MAX_NAMES)).join(", ");
+    let names: BTreeSet<_> = names.map(String::as_str).filter(|name| !name.is_empty()).collect();
+    let listed = names.iter().copied().take(MAX_NAMES).collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(MAX_NAMES) {
         0 => listed,
         more => format!("{listed} and {more} more"),
@@ -111,8 +111,8 @@ fn take_due(
     now_ms: i64,
 ) -> Vec<Notification> {
     let ended = sent.extract_if(.., |site, _| !firing.contains_key(site));
-    let ended = ended.map(|(_, (alert, _))| Notification { ends_ms: now_ms, ..alert });
-    let mut due = Vec::from_iter(ended);
+    let mut due: Vec<_> =
+        ended.map(|(_, (alert, _))| Notification { ends_ms: now_ms, ..alert }).collect();
     for (site, alert) in firing {
         let known = sent.get(&site);
         if known.is_none_or(|(_, sent_ms)| !(0..RESEND_MS).contains(&(now_ms - sent_ms))) {

@@ -15,11 +15,11 @@ use crate::evaluator::context::{Context, POLL_INTERVAL};
 use crate::evaluator::readiness::late_edges;
 use crate::evaluator::role::Deposed;
 
-/// How long an edge has to be back. If it was down, its clients still have the data of the outage,
-/// and retry with a backoff.
+/// How long an edge has to be back before its outage is healed. If it was down, its clients still
+/// have the data of the outage, and retry with a backoff.
 const SETTLE_MS: i64 = 20_000;
-/// An edge may stay late for good, for example on a link that is too slow. Its outage is then healed
-/// in parts of at least this length.
+/// The shortest part in which the outage of an edge that is still late is healed. An edge may stay
+/// late for good, for example on a link that is too slow.
 const MIN_PART_MS: i64 = 5 * 60_000;
 
 #[derive(Default)]
@@ -51,8 +51,8 @@ impl Healer {
         let metadata = context.rules.cluster.metadata();
         let catalogue = context.catalogue.borrow().clone();
         // Each tenant has only one healing at a time.
-        let busy = catalogue.tenants().filter(|tenant| context.rules.healing(tenant).heals());
-        let busy = Vec::from_iter(busy);
+        let busy: Vec<_> =
+            catalogue.tenants().filter(|tenant| context.rules.healing(tenant).heals()).collect();
         let has_to_wait = |edge| busy.iter().any(|tenant| metadata.feed(edge).includes(tenant));
         let mut outages = context.outages.lock().await;
         let mut due = self.take_due(&mut outages, &late, has_to_wait, ordered_ms);
@@ -63,10 +63,10 @@ impl Healer {
         due.retain(|edge, _| metadata.edges.contains_key(&edge.to_string()));
         let mut orders = BTreeMap::<_, Backfill>::new();
         for edge in as_watermarks(context, &due) {
-            for of in catalogue.groups() {
-                if of.group.rules.iter().any(|rule| feeds(context, &edge, of, rule)) {
+            for scheduled in catalogue.groups() {
+                if scheduled.group.rules.iter().any(|rule| feeds(context, &edge, scheduled, rule)) {
                     orders
-                        .entry(&of.tenant)
+                        .entry(&scheduled.tenant)
                         .or_default()
                         .outages
                         .insert(edge.edge, edge.watermark_ms);

@@ -33,16 +33,17 @@ pub(in crate::evaluator) fn missing_data<'a>(
     let running = as_watermarks(context, &healing.outages);
     let catalogue = context.catalogue.borrow().clone();
     let lineages = || catalogue.lineages(&scheduled.tenant);
-    let of_rule = |rule: &Rule| {
+    let mut missing = BTreeMap::new();
+    for rule in rules {
         let id = scheduled.id_of(rule);
         let running = running
             .iter()
             .filter(|_| !healing.done.contains(&id) && lineages().input_delay_ms(id).is_some());
         let edges = late.iter().chain(&waiting).chain(running);
         let edges = edges.filter_map(|edge| late_edge(context, edge, scheduled, rule)).collect();
-        (rule.id, MissingData { edges, holds_alerts: false })
-    };
-    rules.into_iter().map(of_rule).collect()
+        missing.insert(rule.id, MissingData { edges, holds_alerts: false });
+    }
+    missing
 }
 
 /// Returns a function that lists the edges for whose outages a rule has not been evaluated again,
@@ -75,7 +76,7 @@ pub(in crate::evaluator) fn as_watermarks(
     edges.collect()
 }
 
-/// `None` if the edge does not feed the rule.
+/// Describes how a late edge feeds a rule. `None` if it does not feed the rule.
 fn late_edge(
     context: &Context,
     edge: &EdgeWatermark,

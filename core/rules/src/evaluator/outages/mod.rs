@@ -27,7 +27,8 @@ use crate::cluster::document::pack;
 /// new, or was not waited for, and the data from which older values were recorded may have expired.
 const MAX_UNNOTICED_MS: i64 = 10 * 60_000;
 
-/// Saves that these edges are late at a time.
+/// Records an outage for each of the `late` edges, which are late at `time_ms`, and saves the
+/// outages if they have changed.
 pub(super) async fn note(
     context: &Context,
     late: &[EdgeWatermark],

@@ -44,7 +44,7 @@ pub(super) struct Sender {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Known {
     Nothing,
-    /// An identical request was sent before.
+    /// The target may have all samples, since an identical request was sent before.
     All,
     /// An earlier evaluator has sent some of the series. The request is halved without a budget,
     /// until the new series have got through without the known ones.
@@ -59,7 +59,7 @@ enum Search {
     /// The smallest parts are sent first, so that each chunk finds some bad series, however many
     /// there are. Half of the budget is left for series that have only now become bad.
     DepthFirst,
-    /// It is not halved.
+    /// The request is not halved.
     None,
 }
 
@@ -99,7 +99,8 @@ impl Sender {
         self.log(&format!("its samples wait: {reason}"));
     }
 
-    /// Returns whether the target has accepted a part of the request.
+    /// Sends a request, and halves it as `search` says while it is rejected. Returns whether the
+    /// target has accepted any part of it.
     async fn deliver(&self, request: &[SeriesPoints], known: Known, search: Search) -> bool {
         if request.is_empty() {
             return false;
@@ -171,7 +172,8 @@ impl Sender {
         }
     }
 
-    /// Counts samples that are not sent again, as repeated if the target may have had them.
+    /// Counts samples that are not sent again: in `counter`, or as duplicates if the target may
+    /// already have had them.
     fn give_up(&self, counter: &Counter, samples: u64, known: Known, reason: &str) {
         if known == Known::Nothing {
             counter.add(samples);

@@ -64,11 +64,13 @@ impl RemoteWriteClient for Receiver {
                 rejected += row.points.len() as u64;
                 reason.get_or_insert(if is_bad { "invalid" } else { "out of order" });
             } else {
-                good.push((row.id, Vec::from_iter(row.points.iter().map(|point| point.0))));
+                good.push((row.id, row.points.iter().map(|point| point.0).collect::<Vec<_>>()));
             }
         }
         if reason.is_none() || self.kind != Kind::Atomic {
-            good.into_iter().for_each(|(id, times)| stored.entry(id).or_default().extend(times));
+            for (id, times) in good {
+                stored.entry(id).or_default().extend(times);
+            }
         }
         match reason.map(String::from) {
             None => Outcome::accepted(),

@@ -7,7 +7,8 @@ use tributary_prometheus::SeriesPoints;
 
 /// The most series that are remembered as rejected. Beyond it, all are forgotten.
 const MAX_SUSPECTS: usize = 100_000;
-/// The bad series that are sent alone in each chunk of time, to see whether they are still bad.
+/// The number of bad series that are sent alone in each chunk of time, to see whether they are
+/// still bad.
 pub(super) const PROBES: usize = 64;
 
 pub(super) struct Suspects {
@@ -19,11 +20,11 @@ pub(super) struct Suspects {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// It was rejected together with other series.
+    /// The series was rejected together with other series.
     Unconfirmed,
-    /// It was rejected alone.
+    /// The series was rejected in a request of its own.
     Bad,
-    /// It is bad, and its next samples are sent alone.
+    /// The series is bad, and its next samples are sent alone to see whether it has recovered.
     Probe,
 }
 
@@ -56,7 +57,8 @@ impl Suspects {
         }
     }
 
-    /// Returns `None` if the request has no suspect.
+    /// Divides the series of a request by what is known about them. `None` if none of them is a
+    /// suspect.
     pub(super) fn partition(&mut self, request: &[SeriesPoints]) -> Option<Partition> {
         let is_suspect = |series| self.states.contains_key(&self.id_of(series));
         if self.states.is_empty() || !request.iter().any(is_suspect) {

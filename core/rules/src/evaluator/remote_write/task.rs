@@ -25,13 +25,14 @@ use crate::evaluator::role::Deposed;
 /// How often samples are sent. Data is read this long after it was found to be complete, so that
 /// all replicas have it.
 const SEND_EVERY: Duration = Duration::from_secs(10);
-/// The longest time that is read at once, and the shortest.
+/// The longest range of time that is read at once.
 const MAX_CHUNK_MS: i64 = 10 * 60_000;
+/// The length at which a chunk that is too large is no longer halved.
 const MIN_CHUNK_MS: i64 = 1000;
-/// A chunk with fewer samples is followed by a longer one.
+/// The number of samples below which a chunk is followed by a longer one.
 const SMALL_CHUNK_SAMPLES: usize = 250_000;
 const REQUEST_SAMPLES: usize = 2000;
-/// The requests of a round, which are sent at the same time.
+/// The number of requests in a round, which are sent at the same time.
 const ROUND_REQUESTS: usize = 4;
 
 pub(crate) struct TargetTask {
@@ -46,7 +47,7 @@ pub(crate) struct TargetTask {
 }
 
 impl TargetTask {
-    /// A new target begins with the present.
+    /// Sends a target's samples from its saved position on. A new target begins with the present.
     pub(crate) async fn run(
         context: Arc<Context>,
         target: RemoteWriteTarget,
@@ -114,14 +115,15 @@ impl TargetTask {
         let healing = context.rules.healing(&target.tenant);
         let unhealed = outages::unhealed(context, &healing);
         let mut limits_ms = Vec::new();
-        for of in catalogue.groups_of(&target.tenant) {
+        for scheduled in catalogue.groups_of(&target.tenant) {
             let is_selected =
                 |rule: &&Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
-            for rule in of.group.rules.iter().filter(is_selected) {
-                let stored_ms = context.positions.lock().get(&of.key).map(|own| own.until_ms);
+            for rule in scheduled.group.rules.iter().filter(is_selected) {
+                let stored_ms =
+                    context.positions.lock().get(&scheduled.key).map(|own| own.until_ms);
                 limits_ms.push(stored_ms.unwrap_or(i64::MIN));
-                let edges = unhealed(of.id_of(rule)).into_iter();
-                let edges = edges.filter(|edge| outages::feeds(context, edge, of, rule));
+                let edges = unhealed(scheduled.id_of(rule)).into_iter();
+                let edges = edges.filter(|edge| outages::feeds(context, edge, scheduled, rule));
                 limits_ms.extend(edges.map(|edge| edge.watermark_ms - 1));
             }
         }
@@ -136,7 +138,7 @@ impl TargetTask {
                 )
                 .is_empty()
             };
-            Delay::of(edge, &freshness) != Delay::Late || target.selectors.iter().any(feeds)
+            Delay::for_edge(edge, &freshness) != Delay::Late || target.selectors.iter().any(feeds)
         };
         // A group that begins in the next window has a sample at the end of this one. So the
         // watermark must be beyond the time.
@@ -152,7 +154,8 @@ impl TargetTask {
         Some((until_ms, late_edges.map(|edge| edge.edge).collect()))
     }
 
-    /// Returns false if it is better to wait.
+    /// Reads and sends the next chunk, up to `until_ms` at most. Returns false if the read has
+    /// failed, so that it is better to wait.
     async fn send_chunk(
         &mut self,
         until_ms: i64,
@@ -185,9 +188,8 @@ impl TargetTask {
         series.retain(|(labels, _)| Some(labels) > done.as_ref());
         let mut done = done;
         self.sender.begin_chunk();
-        for round in
-            Vec::from_iter(divide_into_requests(&series, REQUEST_SAMPLES)).chunks(ROUND_REQUESTS)
-        {
+        let requests: Vec<_> = divide_into_requests(&series, REQUEST_SAMPLES).collect();
+        for round in requests.chunks(ROUND_REQUESTS) {
             let known =
                 if was_begun || sent_ms < abandoned_ms { Known::Part } else { Known::Nothing };
             self.position.chunk = Some((end_ms, done));
@@ -222,7 +224,7 @@ impl TargetTask {
         let limit = self.context.max_points;
         let mut points = 0;
         let source = self.context.source.clone().not_awaiting(late_edges.clone());
-        let mut all = BTreeMap::new();
+        let mut by_labels = BTreeMap::new();
         for matchers in &self.sender.target.selectors {
             let selection = Selection {
                 tenant: self.sender.target.tenant.clone(),
@@ -243,15 +245,12 @@ impl TargetTask {
             }
             // As in queries, a span metric hides stored samples with the same labels.
             found.series.sort_by_key(|series| series.complete_to.is_some());
-            all.extend(
-                found
-                    .series
-                    .into_iter()
-                    .map(|series| (Vec::from_iter(series.points()), series.labels))
-                    .map(|(points, labels)| (labels, points)),
-            );
+            for series in found.series {
+                let points: Vec<_> = series.points().collect();
+                by_labels.insert(series.labels, points);
+            }
         }
-        Ok(all.into_iter().collect())
+        Ok(by_labels.into_iter().collect())
     }
 
     fn advance_to(&mut self, sent_ms: i64) {
@@ -276,7 +275,7 @@ impl TargetTask {
             };
             match read {
                 Ok(series) => {
-                    let requests = Vec::from_iter(divide_into_requests(&series, REQUEST_SAMPLES));
+                    let requests: Vec<_> = divide_into_requests(&series, REQUEST_SAMPLES).collect();
                     for round in requests.chunks(ROUND_REQUESTS) {
                         self.send_round(round, Known::All).await;
                     }
@@ -291,8 +290,10 @@ impl TargetTask {
     }
 
     async fn send_round(&self, requests: &[&[SeriesPoints]], known: Known) {
-        join_all(Vec::from_iter(requests.iter().map(|request| self.sender.send(request, known))))
-            .await;
+        join_all(
+            requests.iter().map(|request| self.sender.send(request, known)).collect::<Vec<_>>(),
+        )
+        .await;
     }
 
     async fn save(&self) -> Result<(), Deposed> {
