@@ -29,7 +29,7 @@ impl ApiKeys {
     }
 
     /// Adds the operator key of the core that has bootstrapped or restored the cluster. After a
-    /// restore, the old one stays valid.
+    /// restore, the earlier operator key stays valid.
     pub async fn put_first_operator_key(
         &self,
         fingerprint: Fingerprint,
@@ -87,8 +87,8 @@ impl ApiKeys {
         .await
     }
 
-    /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster has it as
-    /// it is.
+    /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster already
+    /// has this key with the same name and role.
     pub async fn put(&self, fingerprint: Fingerprint, info: KeyInfo) -> Result<(), ControlError> {
         let key = self.checked(info)?;
         let known = self.cluster.access().tenant_registry().keys.get(&fingerprint).cloned();

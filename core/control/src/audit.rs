@@ -6,7 +6,8 @@ use tributary_metadata::AuditRecord;
 use crate::control::Control;
 
 impl Control {
-    /// The newest records that match, as this core's replica has them.
+    /// Lists the newest audit records that match a request, from this core's replica of the cluster
+    /// metadata.
     pub fn list_audit(&self, request: &ListAuditRequest) -> AuditList {
         let ListAuditRequest { tenant, search, since_ms, limit } = request;
         let is_wanted = |AuditRecord { time_ms, actor, event, .. }: &&AuditRecord| {

@@ -30,7 +30,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct CaRotation {
     cluster: Cluster,
     identity: Option<Arc<NodeIdentity>>,
-    /// Held while this core's CA changes. It says whether that CA is on the disk.
+    /// Whether this core's current CA is saved on disk. The lock is held while that CA changes.
     is_saved: Mutex<bool>,
 }
 
@@ -55,7 +55,8 @@ impl CaRotation {
         })
     }
 
-    /// Begins a rotation. It replaces one whose private key no running core has.
+    /// Begins a rotation of the CA. It replaces a rotation in progress if no running core has that
+    /// rotation's private key.
     pub async fn rotate(&self) -> Result<GetCaResponse, ControlError> {
         let identity = self.identity()?;
         let is_saved = &mut *self.is_saved.lock().await;
@@ -99,8 +100,10 @@ impl CaRotation {
         }
     }
 
-    /// Whoever has the previous CA's key can forge a core's name, but not its public key. A copy of a
-    /// core's identity has that too, so a core that has confirmed the CA does not get it again.
+    /// Gives a CA with its private key to another core that asks for it. The core is identified by
+    /// its public key: whoever has the previous CA's key can forge a core's name, but not that. A
+    /// copy of a core's identity has the key too, so a core that has confirmed the CA does not get
+    /// it again.
     pub(crate) async fn answer(
         &self,
         peer: &PeerIdentity,
@@ -113,9 +116,9 @@ impl CaRotation {
         let metadata = self.cluster.latest_metadata().await?;
         let key = peer.key.to_string();
         let is_member = metadata.membership.cores.values().any(|core| core.key == key);
-        let has_it =
+        let has_confirmed =
             metadata.registrations.for_key(&key).is_some_and(|(_, node)| node.ca == Some(hash));
-        if !is_member || has_it {
+        if !is_member || has_confirmed {
             return Err(refusal());
         }
         self.record_transfer(hash, &peer.name).await?;
@@ -123,7 +126,8 @@ impl CaRotation {
         Ok(FetchedCa { certificate, key, cross_certificate })
     }
 
-    /// Has to succeed before the private key of a CA leaves this core.
+    /// Records in the audit log that the private key of a CA goes to another core. This has to
+    /// succeed before the key leaves this core.
     pub(crate) async fn record_transfer(
         &self,
         ca: Fingerprint,
@@ -135,7 +139,8 @@ impl CaRotation {
         Ok(Box::pin(self.cluster.change(MetadataCommand::RecordAudit(record))).await?)
     }
 
-    /// Checks that this core may issue certificates to an edge, and notes which CA that has saved.
+    /// Checks that this core may issue certificates to an edge, and records it if the edge has
+    /// saved the current CA.
     pub(crate) async fn before_renewal(
         &self,
         key: Fingerprint,
@@ -153,7 +158,8 @@ impl CaRotation {
         Ok(())
     }
 
-    /// Gives this core the CAs that the cluster metadata names, and confirms that.
+    /// Makes this core adopt the CAs that the cluster metadata names, and confirms that to the
+    /// cluster.
     async fn follow(&self, is_saved: &mut bool) -> Result<(), ControlError> {
         let wanted = self.cluster.metadata().membership.trusted_cas;
         let Some((identity, mut wanted)) = self.identity.as_ref().zip(wanted) else {

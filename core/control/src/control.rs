@@ -57,7 +57,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// A core without an identity issues no certificates.
+    /// Creates the services of a core. Without an `identity`, the core issues no certificates.
     pub fn new(
         cluster: Cluster,
         rules: Arc<Rules>,

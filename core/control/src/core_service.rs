@@ -105,8 +105,8 @@ impl CoreService {
         self.control.cluster.membership().has_revoked(&core.key.to_string())
     }
 
-    /// A core whose registration was removed gets only the membership, from which it learns of its
-    /// removal.
+    /// Responds to a core whose registration was removed. It gets only the membership, from which
+    /// it learns of its removal.
     fn answer_removed_core(&self, request: &RequestKind) -> ResponseKind {
         let RequestKind::Heartbeat(heartbeat) = request else {
             return ResponseKind::Rejected(MembershipError::Removed.to_string());

@@ -87,8 +87,8 @@ impl HaPairs {
             |candidate: &HaReplica| !known.states.contains_key(&key(tenant, &candidate.pair));
         if candidates.iter().any(is_new) {
             let prefix = key(tenant, "");
-            let of_tenant = known.states.range(prefix.clone()..);
-            for (key, document) in of_tenant.take_while(|(key, _)| key.starts_with(&*prefix)) {
+            let documents = known.states.range(prefix.clone()..);
+            for (key, document) in documents.take_while(|(key, _)| key.starts_with(&*prefix)) {
                 if read(document, now_ms).is_some_and(|elected| elected.age() < FORGET_AFTER) {
                     in_use.insert(key.clone());
                 } else {
@@ -122,7 +122,8 @@ fn key(tenant: &Tenant, pair: &str) -> Arc<str> {
     format!("ha/{tenant}/{pair}").into()
 }
 
-/// A time in the future also counts as an age, so that a wrong clock cannot prevent a failover.
+/// Decodes the election document of a pair. A time in the future also counts as an age, so that a
+/// wrong clock cannot prevent a failover.
 fn read(document: &Bytes, now_ms: i64) -> Option<ElectedReplica> {
     let (seen_ms, replica) = str::from_utf8(document).ok()?.split_once(' ')?;
     let age_ms = now_ms.abs_diff(seen_ms.parse().ok()?);

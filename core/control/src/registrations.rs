@@ -27,9 +27,10 @@ use crate::error::ControlError;
 use crate::status::ClusterStatus;
 use crate::tokens::{check_location_and_hosts, read_scope, with_scope};
 
-/// A name leaves space for the suffix that makes it unique.
+/// The longest name that a node may ask for. It leaves space for the suffix that makes the name
+/// unique.
 const MAX_WANTED_NAME_BYTES: usize = 54;
-/// The least time between two entries that callers without a known token or key cause.
+/// The least time between two Raft entries that callers without a known token or key can cause.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 /// The lifetime of the token for a node that its platform has vouched for.
 const VOUCHED_TOKEN_MS: i64 = 60_000;
@@ -39,7 +40,7 @@ pub struct Registrations {
     cluster: Cluster,
     status: ClusterStatus,
     ca: Arc<CaRotation>,
-    /// When the latest catch-up began that has succeeded.
+    /// When the latest successful catch-up with the cluster metadata began.
     caught_up: Mutex<Option<Instant>>,
 }
 
@@ -141,8 +142,9 @@ impl Registrations {
         self.credentials(&key, false).await
     }
 
-    /// Replaces the operator key, for a caller that has the private key of a core. That key outlasts a
-    /// rotation, after which the caller needs that of the new CA too.
+    /// Replaces the operator key, for a caller that has the private key of a core. A core's key
+    /// outlasts a rotation of the CA, so after one the caller also needs the private key of the new
+    /// CA.
     pub async fn recover_key(
         &self,
         request: RecoverKeyRequest,
@@ -250,8 +252,9 @@ impl Registrations {
         }
     }
 
-    /// Waits until this core has the latest state, since a rejection stops the joining node.
-    /// Unauthenticated clients can ask for this, so all requests that wait share one entry.
+    /// Waits until this core has the latest cluster metadata, since a wrong rejection would stop
+    /// the joining node. Unauthenticated clients can cause this, so all requests that wait share
+    /// one Raft entry.
     async fn catch_up(&self) -> Result<(), ControlError> {
         let asked = Instant::now();
         let mut caught_up = self.caught_up.lock().await;
@@ -279,7 +282,7 @@ impl Registrations {
             return Err(REMOVED);
         };
         let ca = &self.ca.identity()?.issuer();
-        if let Some(hash) = fingerprint_of(&ca.certificate).filter(|_| is_core) {
+        if is_core && let Some(hash) = fingerprint_of(&ca.certificate) {
             self.ca.record_transfer(hash, name).await?;
         }
         let node = NodeCredentials {

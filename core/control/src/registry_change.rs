@@ -27,7 +27,8 @@ pub(crate) async fn change_registry(
     change_registry_with(cluster, status, MetadataCommand::ChangeRegistry(wanted)).await
 }
 
-/// Does the same with any command that raises the version of the tenant registry.
+/// Applies any command that raises the version of the tenant registry, waits until the running
+/// nodes use that version, and names all nodes that do not.
 pub(crate) async fn change_registry_with(
     cluster: &Cluster,
     status: &ClusterStatus,
@@ -45,10 +46,12 @@ pub(crate) async fn change_registry_with(
         let cores = status.cores.iter().map(|core| {
             (PeerName::Core(core.name.clone()).to_string(), core.registry_version, core.is_up)
         });
-        let behind: Vec<_> = cores.chain(edges).filter(|(_, used, _)| *used < version).collect();
-        if began.elapsed() >= SPREAD_TIMEOUT || !behind.iter().any(|(_, _, runs)| *runs) {
+        let lagging: Vec<_> = cores.chain(edges).filter(|(_, used, _)| *used < version).collect();
+        if began.elapsed() >= SPREAD_TIMEOUT
+            || !lagging.iter().any(|(_, _, is_running)| *is_running)
+        {
             return Ok(RegistryChanged {
-                behind: behind.into_iter().map(|(name, ..)| name).collect(),
+                behind: lagging.into_iter().map(|(name, ..)| name).collect(),
             });
         }
         sleep(SPREAD_POLL_INTERVAL).await;

@@ -77,8 +77,9 @@ impl RetentionTask {
         }
     }
 
-    /// Waits until the core knows the latest settings, and the clocks agree. A core that was down
-    /// may have old settings.
+    /// Returns the latest policies and the time of the deletion clock, once the cores' clocks
+    /// agree. It catches up with the cluster metadata first, since a core that was down may have
+    /// old settings.
     async fn agreed(&self) -> (Policies, i64) {
         loop {
             let now_ms = self.await_deletion_time(i64::MIN).await;
@@ -136,13 +137,13 @@ impl RetentionTask {
         // Failed shards get the cutoffs in a later round, once they are open again.
         let shards: Vec<_> = views.iter().map(View::shard).collect();
         drop(views);
-        let mut all_answered = true;
+        let mut all_responded = true;
         for tenant in tenants {
             let policy = policies.tenants.get(&tenant).unwrap_or(&policies.policy);
-            all_answered &= self.set_retention(&shards, &tenant, cutoffs(policy, now_ms)).await;
+            all_responded &= self.set_retention(&shards, &tenant, cutoffs(policy, now_ms)).await;
             if let Err(error) = self.cluster.store().expire_series(&tenant).await {
                 warn!(%tenant, %error, "cannot remove series without data now; trying again later");
-                all_answered = false;
+                all_responded = false;
             }
         }
         // Whole days, so that this has an effect only once a day.
@@ -151,21 +152,22 @@ impl RetentionTask {
             self.cluster.store().propose(*shard, ShardCommand::ExpireProducers { until_ms })
         });
         let results = join_all(proposals).await;
-        all_answered && results.iter().all(Result::is_ok)
+        all_responded && results.iter().all(Result::is_ok)
     }
 
-    /// Returns whether all shards responded.
+    /// Proposes a tenant's cutoffs to the shards that lack them. Returns whether all of them
+    /// responded.
     async fn set_retention(
         &self,
         shards: &[ShardId],
         tenant: &Tenant,
         cutoffs: RetentionCutoffs,
     ) -> bool {
-        // They move once a day, and then only the shards that lack them need an entry.
-        let lacks_them = |shard: &&ShardId| {
+        // The cutoffs move once a day, and then only the shards that lack them need an entry.
+        let lacks_cutoffs = |shard: &&ShardId| {
             self.cluster.store().view(**shard).is_none_or(|view| !view.has_cutoffs(tenant, cutoffs))
         };
-        let proposals = shards.iter().filter(lacks_them).map(|shard| {
+        let proposals = shards.iter().filter(lacks_cutoffs).map(|shard| {
             let tenant = tenant.as_str().to_owned();
             self.cluster.store().propose(*shard, SetRetention { tenant, cutoffs })
         });
@@ -173,9 +175,12 @@ impl RetentionTask {
         if results.contains(&Ok(Ack::Applied)) {
             info!(%tenant, "the retention is applied, so any older data expires");
         }
-        let errors = results.into_iter().filter_map(Result::err);
-        errors.map(|error| warn!(%tenant, %error, "cannot set the retention of a shard")).count()
-            == 0
+        let mut all_responded = true;
+        for error in results.into_iter().filter_map(Result::err) {
+            warn!(%tenant, %error, "cannot set the retention of a shard");
+            all_responded = false;
+        }
+        all_responded
     }
 }
 

@@ -32,10 +32,10 @@ impl ClusterSettings {
         force: bool,
     ) -> Result<(), ControlError> {
         let metadata = self.cluster.latest_metadata().await?;
-        let of_tenants = metadata.tenant_registry.tenants.values().map(|spec| spec.retention);
+        let tenant_policies = metadata.tenant_registry.tenants.values().map(|spec| spec.retention);
         let is_shorter =
             |own| to.retention.effective(own).is_shorter_than(from.retention.effective(own));
-        if !force && of_tenants.chain([Default::default()]).any(is_shorter) {
+        if !force && tenant_policies.chain([Default::default()]).any(is_shorter) {
             return Err(ControlError::ShorterRetention);
         }
         Ok(self.cluster.change(MetadataCommand::ChangeSettings { from, to }).await?)

@@ -32,9 +32,9 @@ impl ShardRepairs {
         let placement = metadata.placements.get(&ShardId(shard).into());
         let has_answered = |core: u64| replicas.iter().any(|replica| replica.node == id_text(core));
         let mut voters = placement.iter().flat_map(|placement| &placement.voters);
-        if let Some(away) = voters.find(|core| !has_answered(**core) && !membership.is_lost(**core))
+        if let Some(down) = voters.find(|core| !has_answered(**core) && !membership.is_lost(**core))
         {
-            return Err(Rejection::ReplicaDown(membership.name(*away)).into());
+            return Err(Rejection::ReplicaDown(membership.name(*down)).into());
         }
         let mut stopped = replicas.iter().filter_map(|replica| replica.stopped_at);
         let entry = stopped
@@ -114,7 +114,8 @@ impl ShardRepairs {
     }
 }
 
-/// A rebuild that has stopped at a gap can be ordered again, although its only replica is healthy.
+/// Whether a shard has a quorum and is not being rebuilt. So a rebuild that has stopped at a gap
+/// can be ordered again, although its only replica is healthy.
 fn works(shard: &ShardStatus, state: &ClusterMetadata) -> bool {
     !shard.is_being_rebuilt && has_quorum(shard, state)
 }

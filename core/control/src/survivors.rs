@@ -17,7 +17,7 @@ impl CoreRegistry {
         let lost = lost.iter().map(|name| self.find_core(name));
         let lost = lost.collect::<Result<BTreeSet<_>, _>>()?;
         let mut cores = BTreeSet::new();
-        for id in Vec::from_iter(membership.cores.keys().copied()) {
+        for id in membership.cores.keys().copied().collect::<Vec<_>>() {
             let name = membership.name(id);
             if lost.contains(&id) && (is_heard(&status, id) || cluster.answers(id).await) {
                 return Err(Rejection::NotLost(name));

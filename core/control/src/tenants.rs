@@ -22,7 +22,8 @@ use crate::registry_change::change_registry;
 use crate::status::ClusterStatus;
 use crate::usage::UsageService;
 
-/// With the default window and grace period, an edge sends its data within 13 seconds.
+/// How long the deletion of a tenant waits for the edges to flush. With the default window and
+/// grace period, an edge sends its data within 13 seconds.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct Tenants {
@@ -104,7 +105,8 @@ impl Tenants {
         change_registry(&self.cluster, &self.status, RegistryChange::PutTenant { name, spec }).await
     }
 
-    /// The data goes first, so that a repeated call finishes an interrupted one.
+    /// Deletes a tenant with its rules and its data. The data goes before the tenant's entry, so
+    /// that a repeated call finishes an interrupted one.
     pub async fn delete(&self, name: &str) -> Result<RegistryChanged, ControlError> {
         self.cluster.change(MetadataCommand::Barrier).await?;
         // Counts that were on their way may have arrived after an earlier call.
@@ -172,14 +174,14 @@ impl Tenants {
 }
 
 fn combine(by_node: &[TenantUse], with: fn(f64, f64) -> f64) -> TenantUse {
-    let of = |field: fn(&TenantUse) -> f64| by_node.iter().map(field).fold(0.0, with);
+    let combined = |field: fn(&TenantUse) -> f64| by_node.iter().map(field).fold(0.0, with);
     TenantUse {
-        spans_per_second: of(|used| used.spans_per_second),
-        samples_per_second: of(|used| used.samples_per_second),
-        running_queries: of(|used| used.running_queries as f64) as u64,
-        cpus: of(|used| used.cpus),
-        memory_bytes: of(|used| used.memory_bytes as f64) as u64,
-        stored_bytes: of(|used| used.stored_bytes as f64) as u64,
+        spans_per_second: combined(|used| used.spans_per_second),
+        samples_per_second: combined(|used| used.samples_per_second),
+        running_queries: combined(|used| used.running_queries as f64) as u64,
+        cpus: combined(|used| used.cpus),
+        memory_bytes: combined(|used| used.memory_bytes as f64) as u64,
+        stored_bytes: combined(|used| used.stored_bytes as f64) as u64,
         ..TenantUse::default()
     }
 }

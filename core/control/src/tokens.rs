@@ -45,7 +45,7 @@ impl Tokens {
         usable.map(info).collect()
     }
 
-    /// Returns the addresses of the admin ports.
+    /// Creates a join token. Returns the addresses of the cores' admin ports.
     pub async fn create(&self, request: CreateTokenRequest) -> Result<Vec<String>, ControlError> {
         let fingerprint = Fingerprint::try_from(request.sha256).map_err(ControlError::invalid)?;
         let mut info = request.token.unwrap_or_default();
@@ -72,7 +72,8 @@ impl Tokens {
         Ok(cores)
     }
 
-    /// Also revokes the tokens that are used up, with which a core can repeat its `Join`.
+    /// Revokes all join tokens, including those that are used up, with which a core could still
+    /// repeat its `Join`.
     pub async fn revoke_all(&self) -> Result<(), ControlError> {
         for &fingerprint in self.cluster.latest_metadata().await?.registrations.tokens.keys() {
             self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?;
@@ -121,7 +122,7 @@ pub(crate) fn with_scope(cluster: &Cluster, mut token: Token) -> Token {
 
 fn read_token(info: TokenInfo, scope: Option<EdgeScope>) -> Result<Token, String> {
     let TokenInfo { is_for_cores, name, location, hosts, uses_left, expires_ms, .. } = info;
-    let name = Some(name).filter(|name| !name.is_empty());
+    let name = (!name.is_empty()).then_some(name);
     if let Some(name) = &name {
         PeerName::check_short(name).map_err(|error| error.to_string())?;
     }
@@ -148,5 +149,8 @@ pub(crate) fn check_location_and_hosts(location: &str, hosts: &[String]) -> Resu
     if location.len() > MAX_LOCATION_BYTES {
         return Err(format!("a region or a zone has at most {MAX_LOCATION_BYTES} bytes"));
     }
-    hosts.iter().try_for_each(|host| check_host(host)).map_err(|error| error.to_string())
+    for host in hosts {
+        check_host(host).map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }

@@ -56,7 +56,7 @@ impl Upgrades {
         }
     }
 
-    /// Allows the releases again that have failed.
+    /// Forgets which releases have failed, so that nodes may try them again.
     pub async fn forget_failures(&self) -> Result<(), ControlError> {
         Ok(self
             .cluster
@@ -70,7 +70,8 @@ impl Upgrades {
         Ok(self.cluster.membership().level)
     }
 
-    /// Returns `None` if the node now holds the upgrade lock.
+    /// Tries to give a node the upgrade lock. Returns `None` if the node now holds it, and
+    /// otherwise why it has to wait.
     ///
     /// A core gets the upgrade lock only while the cluster is healthy. The previous core released
     /// the lock only once its replicas had caught up, so the check stays valid even if that core
@@ -111,10 +112,11 @@ impl Upgrades {
         }
     }
 
-    /// Returns `None` if the report is recorded, which releases the upgrade lock.
+    /// Records which release a node runs, or that a release has failed on it, which releases the
+    /// upgrade lock. Returns `None` if the report is recorded, and otherwise why the node has to
+    /// wait.
     ///
-    /// Records a node's report. Timers repeat it every minute, so an unchanged report causes no
-    /// Raft entry.
+    /// Timers repeat the report every minute, so an unchanged one causes no Raft entry.
     pub async fn report(
         &self,
         node: PeerName,

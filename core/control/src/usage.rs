@@ -31,9 +31,9 @@ impl UsageService {
     pub async fn get(&self) -> BTreeMap<String, Vec<TenantUse>> {
         let mut nodes = BTreeMap::new();
         let others = ask_others(&self.cluster, &Usage {}).await;
-        for answer in others.into_iter().chain([self.own_usage()]) {
+        for response in others.into_iter().chain([self.own_usage()]) {
             // An edge that has changed its core is in two responses.
-            nodes.extend(answer.nodes.into_iter().map(|node| (node.id, node.tenants)));
+            nodes.extend(response.nodes.into_iter().map(|node| (node.id, node.tenants)));
         }
         let mut tenants = BTreeMap::<_, Vec<_>>::new();
         for (tenant, used) in nodes.into_values().flatten() {
@@ -62,7 +62,10 @@ impl UsageService {
     fn measure_shards(&self) {
         let sizes = TenantSizes::of(&self.cluster.store().views());
         let access = self.cluster.access();
-        sizes.tenants().for_each(|tenant| drop(access.account(tenant)));
+        // Looking an account up creates it.
+        for tenant in sizes.tenants() {
+            access.account(tenant);
+        }
         for account in access.accounts() {
             let size = sizes.get(&account.tenant);
             account.shard_memory_bytes.set(size.memory_bytes);
@@ -75,5 +78,5 @@ impl UsageService {
 pub(crate) async fn ask_others<R: Request>(cluster: &Cluster, request: &R) -> Vec<R::Response> {
     let ask = |core| timeout(USAGE_TIMEOUT, cluster.ask(core, request.clone()));
     let others = cluster.other_cores().into_iter().filter(|core| cluster.is_up(*core));
-    join_all(Vec::from_iter(others.map(ask))).await.into_iter().flatten().flatten().collect()
+    join_all(others.map(ask).collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
 }

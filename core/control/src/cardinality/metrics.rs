@@ -53,7 +53,7 @@ fn ratios<'a>(
     registry: &TenantRegistry,
 ) -> Vec<Ratio<'a>> {
     let limits = registry.limits(tenant);
-    let of_values = |(service, count): (&'a String, &'a LabelSetCount)| {
+    let values_ratio = |(service, count): (&'a String, &'a LabelSetCount)| {
         let labels = count.labels.keys().map(|name| LimitedLabel(name));
         let label = labels
             .filter(|label| label.has_value_limit())
@@ -61,10 +61,10 @@ fn ratios<'a>(
         let used = count.values(label.0) as f64 / limits.max_label_values() as f64;
         Some(Ratio { limit: Limit::LABEL_VALUES.name, service, label, used })
     };
-    let of_groups = limits.label_sets.and_then(|limit| {
+    let label_sets_ratio = limits.label_sets.and_then(|limit| {
         let largest = counts.by_service.iter().max_by_key(|(_, count)| count.limited)?;
         let used = counts.limited() as f64 / limit as f64;
-        Some(Ratio { limit: "label_sets", used, ..of_values(largest)? })
+        Some(Ratio { limit: "label_sets", used, ..values_ratio(largest)? })
     });
-    counts.by_service.iter().filter_map(of_values).chain(of_groups).collect()
+    counts.by_service.iter().filter_map(values_ratio).chain(label_sets_ratio).collect()
 }

@@ -34,9 +34,9 @@ use crate::usage::ask_others;
 
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(120);
-/// Within those bounds, the pause after a count is so many times as long as the count.
+/// The pause after a count is this many times its duration, within `MIN_PAUSE` and `MAX_PAUSE`.
 const PAUSE_FACTOR: u32 = 100;
-/// After so many counts in a row that have lacked shards, an incomplete one is used.
+/// The number of consecutive counts that may lack shards before an incomplete one is used.
 const MAX_INEXACT: u32 = 3;
 
 type Counts = BTreeMap<String, TenantCounts>;
@@ -44,7 +44,8 @@ type Counts = BTreeMap<String, TenantCounts>;
 pub struct Cardinality {
     cluster: Cluster,
     series: SpanSeries,
-    /// The last count, if this core leads the cluster metadata.
+    /// The latest counts of all tenants. They are empty unless this core leads the cluster
+    /// metadata.
     latest: Mutex<Arc<Counts>>,
 }
 
@@ -53,7 +54,8 @@ impl Cardinality {
         Cardinality { cluster, series, latest: Mutex::default() }
     }
 
-    /// Compares today with yesterday. Each list has its `max_rows` largest rows.
+    /// Reports a tenant's label sets of today, compared with yesterday. Each list has its
+    /// `max_rows` largest rows.
     pub async fn report(&self, tenant: &Tenant, max_rows: usize) -> CardinalityReport {
         let now_ms = self.cluster.now_ms();
         let count = async |day_ms| {
@@ -79,19 +81,20 @@ impl Cardinality {
         self.latest.lock().clone()
     }
 
-    /// Counts in the shards that this core leads. One that cannot be read is not listed.
+    /// Counts the label sets in the shards that this core leads. A shard that cannot be read is not
+    /// listed in the response.
     pub(crate) async fn count_here(&self, request: &CountLabelSets) -> LabelSetCounts {
-        let mut answer = LabelSetCounts::default();
+        let mut response = LabelSetCounts::default();
         for view in self.cluster.store().views() {
             if self.cluster.leader(view.shard()) != Some(self.cluster.id()) {
                 continue;
             }
-            match self.count_shard(&view, request, &mut answer.tenants).await {
-                Ok(()) => answer.shards.push(view.shard().0.into()),
+            match self.count_shard(&view, request, &mut response.tenants).await {
+                Ok(()) => response.shards.push(view.shard().0.into()),
                 Err(error) => warn!(%error, "the label sets of a shard cannot be counted"),
             }
         }
-        answer
+        response
     }
 
     /// Keeps the restrictions up to date while this core leads the cluster metadata.
@@ -126,9 +129,9 @@ impl Cardinality {
         let (others, own) = tokio::join!(ask_others(&self.cluster, &request), own);
         let mut counts = Counts::new();
         let mut shards = Vec::new();
-        for answer in others.into_iter().chain([own]) {
-            shards.extend(answer.shards);
-            for (tenant, part) in answer.tenants {
+        for response in others.into_iter().chain([own]) {
+            shards.extend(response.shards);
+            for (tenant, part) in response.tenants {
                 counts.entry(tenant).or_default().add(&part, 1.0);
             }
         }
@@ -157,7 +160,8 @@ impl Cardinality {
         let registry = self.cluster.access().tenant_registry();
         let counted = counts.keys().filter_map(|name| Tenant::new(name).ok());
         let nothing = TenantCounts::default();
-        for tenant in BTreeSet::from_iter(counted.chain(registry.restrictions.keys().cloned())) {
+        for tenant in counted.chain(registry.restrictions.keys().cloned()).collect::<BTreeSet<_>>()
+        {
             let before = registry.restrictions.get(&tenant).cloned().unwrap_or_default();
             let counts = counts.get(tenant.as_str()).unwrap_or(&nothing);
             let restrictions = restrictions(&tenant, counts, &registry);

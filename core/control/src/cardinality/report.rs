@@ -38,7 +38,7 @@ impl Reporter<'_> {
         yesterday: &Rows,
         describe: fn(&Self, &mut CardinalityRow, &LabelSetCount),
     ) -> Vec<CardinalityRow> {
-        let mut largest = Vec::from_iter(today);
+        let mut largest: Vec<_> = today.iter().collect();
         largest.sort_by_key(|(_, count)| Reverse(count.label_sets));
         let row = |(name, count): (&String, _)| {
             let mut row = self.row(name, count, yesterday.get(name));
@@ -85,7 +85,8 @@ impl Reporter<'_> {
         }
         let has_proposals = self.registry.template_mode(self.tenant) != TemplateMode::Apply
             && self.registry.templates_of(self.tenant, &row.name).has_learned();
-        row.setting = match label.filter(|_| 2 * count.stored_series < count.series) {
+        row.setting = match label {
+            _ if 2 * count.stored_series >= count.series => FOR_SAMPLES.into(),
             Some(LimitedLabel::SPAN_NAME) if has_proposals => "metrics.templates: apply".into(),
             Some(label) => setting_for(label),
             None => FOR_SAMPLES.into(),
@@ -93,7 +94,7 @@ impl Reporter<'_> {
     }
 
     fn describe_metric(&self, row: &mut CardinalityRow, count: &LabelSetCount) {
-        let family = self.naming.parse(&row.name).filter(|_| count.stored_series == 0);
+        let family = if count.stored_series == 0 { self.naming.parse(&row.name) } else { None };
         row.setting = match family.map(|(family, _)| family) {
             Some(Family::Spans) => largest_label(count).map(setting_for).unwrap_or_default(),
             Some(Family::Instances) => setting_for(LimitedLabel(INSTANCE)),
@@ -112,17 +113,17 @@ impl Reporter<'_> {
         services: &Rows,
     ) -> Vec<CardinalityRow> {
         // For each label of span metrics, the most values that one service has.
-        let mut of_spans = BTreeMap::new();
+        let mut span_labels = BTreeMap::new();
         for (name, count) in services.values().flat_map(|service| &service.labels) {
             let label = LimitedLabel(name);
-            let (_, most) = of_spans.entry(self.label_name(label)).or_insert((label, 0));
+            let (_, most) = span_labels.entry(self.label_name(label)).or_insert((label, 0));
             *most = count.values().max(*most);
         }
         let mut before = self.by_label_name(yesterday);
         let row = |(name, count): (String, LabelCount)| {
             let before = before.remove(&name).unwrap_or_default();
-            let of_spans = of_spans.get(&name);
-            let limited = of_spans.filter(|(label, _)| label.has_value_limit());
+            let span_label = span_labels.get(&name);
+            let limited = span_label.filter(|(label, _)| label.has_value_limit());
             CardinalityRow {
                 label_sets: count.label_sets,
                 label_sets_yesterday: before.label_sets,
@@ -133,23 +134,24 @@ impl Reporter<'_> {
                 values_yesterday: before.values() as u64,
                 limits: limited.iter().map(|(_, most)| self.use_of_values(*most as u64)).collect(),
                 has_overflow: false,
-                setting: of_spans.map_or(FOR_SAMPLES.into(), |(label, _)| setting_for(*label)),
+                setting: span_label.map_or(FOR_SAMPLES.into(), |(label, _)| setting_for(*label)),
                 name,
             }
         };
-        let mut rows = Vec::from_iter(self.by_label_name(today).into_iter().map(row));
+        let mut rows: Vec<_> = self.by_label_name(today).into_iter().map(row).collect();
         rows.sort_by_key(|row| Reverse(row.values));
         rows.truncate(self.max_rows);
         rows
     }
 
-    /// Joins the attribute `service.version` of spans with the label `service_version` of samples.
+    /// Adds up the counts by the name that each label has in queries. This joins the attribute
+    /// `service.version` of spans with the label `service_version` of samples.
     fn by_label_name(&self, count: &LabelSetCount) -> BTreeMap<String, LabelCount> {
-        let mut all = BTreeMap::<String, LabelCount>::new();
+        let mut by_name = BTreeMap::<String, LabelCount>::new();
         for (name, label) in &count.labels {
-            all.entry(self.label_name(LimitedLabel(name))).or_default().add(label, 1.0);
+            by_name.entry(self.label_name(LimitedLabel(name))).or_default().add(label, 1.0);
         }
-        all
+        by_name
     }
 
     fn label_name(&self, label: LimitedLabel<'_>) -> String {

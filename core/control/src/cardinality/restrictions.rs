@@ -8,9 +8,9 @@ use tributary_access::{Restrictions, TemplateMode, TenantRegistry};
 use tributary_model::{LimitedLabel, Tenant};
 use tributary_proto::link::{LabelSetCount, TenantCounts};
 
-/// A service with no more span names on one day gets no learned templates.
+/// The number of span names on one day up to which a service gets no learned templates.
 pub(crate) const MAX_HONEST_NAMES: usize = 1000;
-/// The most services of a tenant that are restricted, and the most that are sampled.
+/// The limit for a tenant's number of restricted services, and also for that of its sampled ones.
 const MAX_SERVICES: usize = 100;
 
 pub(super) fn restrictions(
@@ -19,7 +19,7 @@ pub(super) fn restrictions(
     registry: &TenantRegistry,
 ) -> Restrictions {
     let limits = registry.limits(tenant);
-    let mut services = Vec::from_iter(&counts.by_service);
+    let mut services: Vec<_> = counts.by_service.iter().collect();
     services.sort_by_key(|(_, count)| Reverse(count.limited));
     let reached = limits.label_sets.filter(|limit| counts.limited() >= *limit);
     let share = reached.map_or(u64::MAX, |limit| fair_share(&services, limit));
@@ -32,12 +32,12 @@ pub(super) fn restrictions(
         let labels = exploding(count, count.limited >= share, limits.max_label_values());
         (!labels.is_empty()).then(|| (name.to_string(), labels))
     });
-    let labels = BTreeMap::from_iter(restricted.take(MAX_SERVICES));
+    let labels: BTreeMap<_, _> = restricted.take(MAX_SERVICES).collect();
     Restrictions { is_full, labels, sampled_services: sampled(tenant, services, registry) }
 }
 
 /// The max-min fair share of a limit: small services get what they have, and the others divide the
-/// rest equally. The largest service comes first.
+/// rest equally. `services` has to be sorted with the largest first.
 fn fair_share(services: &[(&String, &LabelSetCount)], mut limit: u64) -> u64 {
     for (larger, (_, count)) in services.iter().enumerate().rev() {
         let share = limit / (larger as u64 + 1);
@@ -73,11 +73,11 @@ fn sampled(
     let learning = registry.services_with_templates(tenant).filter(|(_, own)| own.has_learned());
     // Under a low limit, only the edges see how many names a service has.
     let with_hidden = services.iter().filter(|(_, count)| count.overflowed > 0);
-    let all = with_many
+    let candidates = with_many
         .map(|(name, _)| *name)
         .chain(learning.map(|(name, _)| name))
         .chain(with_hidden.map(|(name, _)| *name));
-    for name in all {
+    for name in candidates {
         if sampled.len() < MAX_SERVICES {
             sampled.insert(name.clone());
         }
@@ -94,13 +94,13 @@ mod tests {
 
     /// Each service has the given numbers of names and versions, and as many label sets as values.
     fn restricted(label_sets: Option<u64>, services: &[(u32, u32)]) -> Restrictions {
-        let one = LabelSetCount { limited: 1, ..LabelSetCount::default() };
+        let label_set = LabelSetCount { limited: 1, ..LabelSetCount::default() };
         let mut counts = TenantCounts::default();
         for (service, (names, versions)) in services.iter().enumerate() {
             for at in 0..*names.max(versions) {
                 let labels = [(LimitedLabel::SPAN_NAME.0, at % names), ("version", at % versions)];
-                counts.add_one(CountRow::Service(&service.to_string()), &one, &labels);
-                counts.add_one(CountRow::Total, &one, &[]);
+                counts.add_one(CountRow::Service(&service.to_string()), &label_set, &labels);
+                counts.add_one(CountRow::Total, &label_set, &[]);
             }
         }
         let spec = TenantSpec {
@@ -115,7 +115,7 @@ mod tests {
     fn without_a_limit_of_groups_only_labels_with_very_many_values_are_restricted() {
         let found = restricted(None, &[(1000, 2), (1001, 2), (2000, 2), (50, 2000)]);
         assert_eq!(format!("{:?}", found.labels), r#"{"2": ["span name"], "3": ["version"]}"#);
-        assert_eq!(Vec::from_iter(found.sampled_services), ["1", "2"]);
+        assert_eq!(found.sampled_services.into_iter().collect::<Vec<_>>(), ["1", "2"]);
     }
 
     #[test]

@@ -15,9 +15,9 @@ use tributary_store::DayBytes;
 /// The number of finished days whose mean is assumed for each coming day. A week has weekdays and
 /// a weekend.
 const TYPICAL_DAYS: i64 = 7;
-/// The first days do not count while they are this many times smaller than a recent one.
+/// The oldest days are ignored while they are this many times smaller than the largest recent day.
 const STRAY_RATIO: u64 = 100;
-/// Expired hours stay on disk until their whole month has expired, which is up to so many days later.
+/// The days for which expired hourly rollups may stay on disk, until their whole month has expired.
 const REST_OF_MONTH_DAYS: i64 = 30;
 /// How many days the forecast looks ahead.
 const HORIZON_DAYS: i64 = 3660;
@@ -35,7 +35,7 @@ pub(super) enum Forecast {
 
 /// What a core stores of a tenant.
 pub(super) struct TenantData {
-    /// The effective policy.
+    /// The retention policy that is in effect for the tenant.
     pub(super) retention: RetentionPolicy,
     /// The bytes of each day, by the days since 1970.
     pub(super) days: BTreeMap<i64, DayBytes>,
@@ -49,8 +49,9 @@ struct Changes {
 
 /// Forecasts the day on which the stored data has grown by more than `available_bytes`.
 pub(super) fn forecast(tenants: &[TenantData], today: i64, available_bytes: u64) -> Forecast {
-    let all = |day: &DayBytes| day.raw + day.minutes + day.hours + day.exemplars + day.samples;
-    if tenants.iter().all(|tenant| tenant.first_day_before(today, all).is_none()) {
+    let total_bytes =
+        |day: &DayBytes| day.raw + day.minutes + day.hours + day.exemplars + day.samples;
+    if tenants.iter().all(|tenant| tenant.first_day_before(today, total_bytes).is_none()) {
         return Forecast::Unknown;
     }
     let mut changes = Changes { today, bytes: vec![0; HORIZON_DAYS as usize] };
@@ -74,13 +75,13 @@ pub(super) fn forecast(tenants: &[TenantData], today: i64, available_bytes: u64)
 
 impl Changes {
     /// Adds a kind of data that is written on its own day, and stays for `lifetime` days.
-    fn add_kind(&mut self, tenant: &TenantData, lifetime: i64, of: fn(&DayBytes) -> u64) {
+    fn add_kind(&mut self, tenant: &TenantData, lifetime: i64, bytes_of: fn(&DayBytes) -> u64) {
         let today = self.today;
-        let typical = tenant.mean_before(today, lifetime - 1, of);
+        let typical = tenant.mean_before(today, lifetime - 1, bytes_of);
         for (day, bytes) in tenant.days.range(..today) {
-            self.add(day + lifetime, -i128::from(of(bytes)));
+            self.add(day + lifetime, -i128::from(bytes_of(bytes)));
         }
-        let so_far = i128::from(tenant.days.get(&today).map_or(0, of));
+        let so_far = i128::from(tenant.days.get(&today).map_or(0, bytes_of));
         let whole = so_far.max(typical);
         self.add(today, whole - so_far);
         self.add(today + lifetime, -whole);
@@ -116,7 +117,7 @@ impl Changes {
         }
     }
 
-    /// A change that is overdue happens today.
+    /// Adds `bytes` to the change of a day. A change for a past day counts for today.
     fn add(&mut self, day: i64, bytes: i128) {
         if let Some(change) = self.bytes.get_mut((day - self.today).max(0) as usize) {
             *change += bytes;
@@ -127,21 +128,21 @@ impl Changes {
 impl TenantData {
     /// The first day of the data, if that is before `end`. A few late spans do not make a day, and
     /// neither does history that was imported from weeks ago.
-    fn first_day_before(&self, end: i64, of: fn(&DayBytes) -> u64) -> Option<i64> {
+    fn first_day_before(&self, end: i64, bytes_of: fn(&DayBytes) -> u64) -> Option<i64> {
         let recent = self.days.range(end - TYPICAL_DAYS..=end);
-        let least = recent.map(|(_, bytes)| of(bytes)).max().unwrap_or(0) / STRAY_RATIO;
+        let least = recent.map(|(_, bytes)| bytes_of(bytes)).max().unwrap_or(0) / STRAY_RATIO;
         let mut days = self.days.range(end - 2 * TYPICAL_DAYS..end);
-        days.find(|(_, bytes)| of(bytes) > least).map(|(day, _)| *day)
+        days.find(|(_, bytes)| bytes_of(bytes) > least).map(|(day, _)| *day)
     }
 
     /// The mean bytes of the last days before `end`, of which at most `retained` still exist.
-    fn mean_before(&self, end: i64, retained: i64, of: fn(&DayBytes) -> u64) -> i128 {
-        let Some(oldest) = self.first_day_before(end, of) else { return 0 };
+    fn mean_before(&self, end: i64, retained: i64, bytes_of: fn(&DayBytes) -> u64) -> i128 {
+        let Some(oldest) = self.first_day_before(end, bytes_of) else { return 0 };
         // The data probably began in the middle of its oldest day.
         let whole_days = end - oldest - 1;
         let count = whole_days.min(retained).clamp(1, TYPICAL_DAYS);
         let days = self.days.range(end - count..end);
-        days.map(|(_, bytes)| i128::from(of(bytes))).sum::<i128>() / i128::from(count)
+        days.map(|(_, bytes)| i128::from(bytes_of(bytes))).sum::<i128>() / i128::from(count)
     }
 }
 

@@ -29,7 +29,7 @@ const NEARLY_FULL: &str = "the disk is nearly full. If that is true for most rep
 
 pub struct DiskMonitor {
     cluster: Cluster,
-    /// `None` until the disk was measured.
+    /// The latest measurement of the disk. `None` before the first.
     space: Mutex<Option<DiskSpace>>,
     forecast: Mutex<Forecast>,
 }
@@ -99,7 +99,9 @@ impl DiskMonitor {
         }
         let tenants = self.tenants().await?;
         let mut stored = DayBytes::default();
-        tenants.iter().flat_map(|tenant| tenant.days.values()).for_each(|day| stored += *day);
+        for day in tenants.iter().flat_map(|tenant| tenant.days.values()) {
+            stored += *day;
+        }
         let stored_bytes =
             stored.raw + stored.minutes + stored.hours + stored.exemplars + stored.samples;
         let used_bytes = space.size_bytes.saturating_sub(space.free_bytes);
@@ -111,7 +113,7 @@ impl DiskMonitor {
         Ok(())
     }
 
-    /// Adds up the replicas on this core.
+    /// The stored bytes of each tenant by day, summed over the replicas on this core.
     async fn tenants(&self) -> tributary_disk::Result<Vec<TenantData>> {
         let usual = self.cluster.membership().settings.retention;
         let metadata = self.cluster.metadata();

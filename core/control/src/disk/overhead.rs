@@ -3,10 +3,10 @@
 
 use std::collections::VecDeque;
 
-/// One day of measurements, at one a minute.
+/// The number of measurements that are kept: one day of them, at one a minute.
 const MAX_MEASUREMENTS: usize = 1440;
 
-/// The overhead rises and falls like the teeth of a saw. Its median over a day does not.
+/// Smooths the measured overhead by its median over a day, since it rises and falls in a sawtooth.
 #[derive(Default)]
 pub(super) struct Overhead {
     measured_bytes: VecDeque<u64>,
@@ -19,7 +19,7 @@ impl Overhead {
             self.measured_bytes.pop_front();
         }
         self.measured_bytes.push_back(bytes);
-        let mut sorted = Vec::from_iter(self.measured_bytes.iter().copied());
+        let mut sorted: Vec<_> = self.measured_bytes.iter().copied().collect();
         sorted.sort_unstable();
         sorted[sorted.len() / 2]
     }
@@ -43,7 +43,7 @@ mod tests {
     fn a_lasting_change_counts_after_half_a_day() {
         let mut overhead = Overhead::default();
         let measured = [[1000; 1440], [5000; 1440]].concat();
-        let usual = Vec::from_iter(measured.into_iter().map(|bytes| overhead.add(bytes)));
+        let usual: Vec<_> = measured.into_iter().map(|bytes| overhead.add(bytes)).collect();
         assert_eq!([usual[1440 + 700], usual[1440 + 740]], [1000, 5000]);
     }
 }

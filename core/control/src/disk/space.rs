@@ -10,9 +10,9 @@
 //! Other programs do not respect the margin. So a core whose disk is getting tight also keeps a
 //! file, its *reserve*, which it deletes when nothing else is free (decision 0083).
 
-/// A twentieth of a disk is kept free, but no more than this many bytes.
+/// The upper limit of the margin, which is otherwise a twentieth of the disk.
 const MAX_MARGIN_BYTES: u64 = 2 << 30;
-/// The reserve takes a sixteenth of a disk, but no more than this many bytes.
+/// The upper limit of the reserve, which is otherwise a sixteenth of the disk.
 const MAX_RESERVE_BYTES: u64 = 64 << 20;
 /// A disk with more free bytes than this gets no reserve yet.
 const TIGHT_BYTES: u64 = 4 * MAX_MARGIN_BYTES;
@@ -29,7 +29,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Whether the core asks for no more batches.
+    /// Whether the free space is below the margin, so that the core asks for no more batches.
     pub fn is_nearly_full(self) -> bool {
         self.usable_bytes() < self.margin_bytes()
     }

@@ -21,13 +21,15 @@ pub(crate) struct EdgeAccount {
 }
 
 impl EdgeAccounts {
-    pub(crate) fn of(&self, edge: &PeerName) -> Arc<EdgeAccount> {
+    pub(crate) fn for_edge(&self, edge: &PeerName) -> Arc<EdgeAccount> {
         self.0.lock().entry(edge.clone()).or_default().clone()
     }
 
     pub(crate) fn expire(&self, registrations: &Registrations) {
         let mut accounts = self.0.lock();
         accounts.retain(|edge, _| registrations.nodes.contains_key(edge));
-        accounts.values().for_each(|account| account.known_ids.lock().expire());
+        for account in accounts.values() {
+            account.known_ids.lock().expire();
+        }
     }
 }

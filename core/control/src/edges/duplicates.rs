@@ -24,8 +24,8 @@ metric_specs! {
 
 /// A fingerprint is remembered for at least this long, since exporters give up after five minutes.
 const ROTATE_EVERY: Duration = Duration::from_secs(300);
-/// Limits each of the two generations to about 5 MB. That is five minutes of 40,000 requests a
-/// second. With more, fingerprints are forgotten earlier.
+/// The number of fingerprints in each of the two generations, which then takes about 5 MB. That is
+/// five minutes of 40,000 requests a second. With more, fingerprints are forgotten earlier.
 const MAX_REMEMBERED: usize = 50_000;
 /// The most fingerprints that wait on one core. Further ones are dropped.
 const MAX_WAITING: usize = 4 * SampledRequests::MAX_FINGERPRINTS;
@@ -40,8 +40,8 @@ pub struct DuplicateFinder {
     duplicates: Counter,
 }
 
-/// The name of the first edge with each fingerprint, or `None` once a second one has reported it.
-/// So a report that is repeated counts once.
+/// The fingerprints seen lately, in two generations. Each has the name of the first edge that
+/// reported it, or `None` once a second edge has. So a repeated report counts once.
 struct SeenRequests {
     recent: BTreeMap<u64, Option<String>>,
     earlier: BTreeMap<u64, Option<String>>,
@@ -55,19 +55,25 @@ impl DuplicateFinder {
         DuplicateFinder { cluster, waiting: Mutex::default(), seen, duplicates: Counter::default() }
     }
 
-    /// Takes the sample of an edge. An invalid one is ignored.
+    /// Queues an edge's sample of request fingerprints for the leader. An invalid sample is
+    /// ignored.
     pub fn add(&self, edge: String, mut sample: Vec<SampledRequests>) {
-        sample.retain(|one| !one.fingerprints.is_empty() && Tenant::new(&one.tenant).is_ok());
+        sample.retain(|requests| {
+            !requests.fingerprints.is_empty() && Tenant::new(&requests.tenant).is_ok()
+        });
         let mut waiting = self.waiting.lock();
         if (1..=SampledRequests::MAX_FINGERPRINTS).contains(&count(&sample))
             && waiting.values().map(|sample| count(sample)).sum::<usize>() < MAX_WAITING
         {
-            sample.iter_mut().for_each(|of_tenant| of_tenant.edge.clone_from(&edge));
+            for requests in &mut sample {
+                requests.edge.clone_from(&edge);
+            }
             waiting.insert(edge, sample);
         }
     }
 
-    /// Passes the waiting samples on. One that is lost only makes the sample smaller.
+    /// Sends the waiting samples to the leader of the cluster metadata. A lost request only makes
+    /// the sample smaller.
     pub(crate) async fn send_to_leader(&self) {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let request = CompareRequests { samples: waiting.into_values().flatten().collect() };
@@ -126,7 +132,7 @@ impl SeenRequests {
 }
 
 fn count(sample: &[SampledRequests]) -> usize {
-    sample.iter().map(|of_tenant| of_tenant.fingerprints.len()).sum()
+    sample.iter().map(|requests| requests.fingerprints.len()).sum()
 }
 
 #[cfg(test)]
@@ -139,7 +145,9 @@ mod tests {
         let others = ["eu-1", "eu-1", "eu-2", "eu-1"].map(|edge| seen.add(0, edge));
         assert_eq!(others, [None, None, Some("eu-1".into()), None]);
         let most = MAX_REMEMBERED as u64;
-        (1..=2 * most).for_each(|fingerprint| _ = seen.add(fingerprint, "eu-1"));
+        for fingerprint in 1..=2 * most {
+            seen.add(fingerprint, "eu-1");
+        }
         assert_eq!([0, most + 1].map(|old| seen.add(old, "eu-3").is_some()), [false, true]);
     }
 }

@@ -17,21 +17,27 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// every ten seconds.
 const LONGEST_GAP: Duration = Duration::from_secs(4);
 
-/// The first and the latest request of each edge that keeps asking.
+/// The edges that keep sending requests to this core while it is slow.
 #[derive(Default)]
-pub(crate) struct Redirects(Mutex<BTreeMap<PeerName, (Instant, Instant)>>);
+pub(crate) struct Redirects(Mutex<BTreeMap<PeerName, RequestTimes>>);
+
+/// When an edge's first and latest request arrived, among those without a long gap in between.
+struct RequestTimes {
+    first: Instant,
+    latest: Instant,
+}
 
 impl Redirects {
     /// Takes note of a request, and returns whether to send the edge away.
     pub(crate) fn is_redirected(&self, edge: &PeerName, now: Instant) -> bool {
         let mut edges = self.0.lock();
-        let keeps_asking = |(_, latest): &(Instant, Instant)| now - *latest < LONGEST_GAP;
+        let keeps_asking = |times: &RequestTimes| now - times.latest < LONGEST_GAP;
         if !edges.get(edge).is_some_and(keeps_asking) {
             edges.retain(|_, requests| keeps_asking(requests));
         }
-        let (first, latest) = edges.entry(edge.clone()).or_insert((now, now));
-        *latest = now;
-        (now - *first).as_secs() % PERIOD.as_secs() < REFUSAL.as_secs()
+        let times = edges.entry(edge.clone()).or_insert(RequestTimes { first: now, latest: now });
+        times.latest = now;
+        (now - times.first).as_secs() % PERIOD.as_secs() < REFUSAL.as_secs()
     }
 }
 

@@ -41,8 +41,8 @@ impl EdgeRegistry {
         self.list_from(&self.status.get().await)
     }
 
-    /// Removes the edges with this name or id for good, and returns them. They are forgotten last,
-    /// so that a repeated call finishes an interrupted one.
+    /// Permanently removes the edges with this name or id, and returns them. Their entries in the
+    /// cluster metadata go last, so that a repeated call finishes an interrupted one.
     pub async fn remove(&self, edge: &str, force: bool) -> Result<Vec<EdgeStatus>, ControlError> {
         let cluster = &self.cluster;
         let with_role = PeerName::Edge(edge.into()).to_string();
@@ -111,7 +111,7 @@ impl EdgeRegistry {
         regions
     }
 
-    /// `status` has the latest report of each edge.
+    /// Lists all edges, sorted by name, with the latest report that `status` has of each.
     pub fn list_from(&self, status: &StatusResponse) -> Vec<EdgeStatus> {
         let reports = &status.edges;
         let state = self.cluster.metadata();

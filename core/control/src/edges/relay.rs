@@ -25,7 +25,8 @@ metric_specs! {
     Counter "tributary_tail_sampling_relay_evicted_bytes_total" => EVICTED_BYTES;
 }
 
-/// Memory for decisions. Beyond it, the tenant that has most loses its oldest.
+/// The relay's memory limit for decisions. Beyond it, the oldest decisions of the largest tenant
+/// are evicted.
 const LIMIT_BYTES: usize = 64 << 20;
 /// The memory of a publication besides its decisions and their ages, in bytes.
 const OVERHEAD_BYTES: usize = 128;
@@ -35,7 +36,8 @@ const RESPONSE_BYTES: usize = 256 << 10;
 const KEEP_LONGER: Duration = Duration::from_secs(600);
 /// How long the rate of a sender counts without a new request.
 const RATE_VALID: Duration = Duration::from_secs(30);
-/// How long the leader may take. An edge that waits too long for a response leaves its core.
+/// The timeout for the leader's response. An edge that waits too long for a response leaves its
+/// core.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Error)]
@@ -80,8 +82,9 @@ struct Publication {
     decisions: Bytes,
     /// The age of each decision when it arrived.
     ages_seconds: Box<[u32]>,
-    /// Its sender, if that was still reading older publications and so will reach this one. The
-    /// sender would take its own decisions for new ones, and store them for another wait.
+    /// The sender of the publication, if it was still reading older publications and so will reach
+    /// this one. It would otherwise take its own decisions for new ones, and store them for another
+    /// wait.
     hidden_from: Option<Box<str>>,
 }
 
@@ -208,8 +211,8 @@ impl Relay {
 }
 
 impl TenantDecisions {
-    /// Returns the decisions from a position on. If not all fit into the response, it has the
-    /// position of the others.
+    /// Returns the decisions from a position on. If not all of them fit, the response has the
+    /// position at which the reader continues.
     fn read(&self, position: u64, reader: &str) -> SharedDecisions {
         let first = self.publications.partition_point(|older| older.position < position);
         let mut response = SharedDecisions::default();
@@ -288,7 +291,7 @@ mod tests {
         );
         assert_eq!(second.spans_per_second, 20.0);
         assert_eq!(
-            [first, second, anew].map(|answer| answer.decisions.concat()),
+            [first, second, anew].map(|response| response.decisions.concat()),
             [&b"1"[..], b"4", b"134"]
         );
     }
@@ -315,12 +318,12 @@ mod tests {
             share(&mut relay, "noisy", "north", &vec![0; RESPONSE_BYTES], &last);
         }
         assert_eq!(share(&mut relay, "quiet", "south", b"", &last).decisions, [&b"1"[..]]);
-        let answers = (1..).find(|_| {
+        let responses = (1..).find(|_| {
             last = share(&mut relay, "noisy", "south", b"", &last);
             !last.has_more
         });
         let ages_bytes = 4 * (RESPONSE_BYTES / ShareDecisions::BYTES_PER_DECISION);
-        assert_eq!(answers, Some(LIMIT_BYTES / (RESPONSE_BYTES + ages_bytes + OVERHEAD_BYTES)));
+        assert_eq!(responses, Some(LIMIT_BYTES / (RESPONSE_BYTES + ages_bytes + OVERHEAD_BYTES)));
     }
 
     #[tokio::test(start_paused = true)]

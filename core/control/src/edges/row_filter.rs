@@ -28,14 +28,15 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
 use super::throttle::Throttle;
 
-/// The ids of one edge in each of two generations, which then take 36 MiB each. Further ids displace
-/// no others, since an edge sends its series in cycles.
+/// The limit for one edge's known ids in each of two generations, which then take 36 MiB each.
+/// Further ids evict no others, since an edge sends its series in cycles.
 const MAX_IDS: usize = 3_600_000;
 const GENERATION: Duration = Duration::from_secs(3600);
-/// The tenants and days in one `CheckIds`.
+/// The largest number of pairs of a tenant and a day in one `CheckIds` request.
 const DAYS_PER_REQUEST: usize = 256;
-/// What a day and an entry of the index count in the rate of a scope if they are read, in bytes.
+/// The bytes that looking up one day's index counts toward the rate limit of an edge's scope.
 const DAY_BYTES: usize = 4 << 10;
+/// The bytes that each visited index entry counts toward the rate limit of an edge's scope.
 const ENTRY_BYTES: u64 = 64;
 
 /// Ids by their tenant, their day, and whether they are those of groups.
@@ -66,7 +67,7 @@ struct Findings {
     unknown: IdsByDay,
 }
 
-/// The check for an edge that has a scope.
+/// The check of an edge's rows against its scope. `None` if the edge has no scope.
 pub(super) fn row_check<'a>(
     metadata: &'a ClusterMetadata,
     edge: &'a PeerName,
@@ -122,18 +123,24 @@ impl RowFilter<'_> {
         self.record(from_ms, tenants).await
     }
 
-    /// Exemplars add nothing to the counters, so those that are dropped are no loss.
+    /// Removes the exemplars outside the scope from a payload. They add nothing to the counters, so
+    /// dropping them is not recorded as a loss.
     async fn filter_exemplars(&self, payload: &mut Bytes) -> Result<(), ProposeError> {
         let decoded = off_runtime_if_large(payload.len(), || decode_exemplars(payload));
         let mut exemplars = decoded.map_err(|error| self.malformed(error))?;
         let tenants = exemplars.len();
         exemplars.retain(|tenant, _| self.check.scope.has_tenant(tenant.as_str()));
         let mut unknown = IdsByDay::new();
-        for (tenant, by_group) in exemplars.iter().filter(|(of, _)| !self.check.allows_all_of(of)) {
+        for (tenant, by_group) in
+            exemplars.iter().filter(|(tenant, _)| !self.check.allows_all_of(tenant))
+        {
             let mut known = self.known.lock();
             let seed = self.seed(&known, tenant, true);
-            for (id, of_group) in by_group.iter().filter(|(id, _)| !known.contains(seed, id.0)) {
-                let day = of_group.iter().next().map_or(0, |(minute_ms, _)| day_of(minute_ms));
+            for (id, group_exemplars) in
+                by_group.iter().filter(|(id, _)| !known.contains(seed, id.0))
+            {
+                let day =
+                    group_exemplars.iter().next().map_or(0, |(minute_ms, _)| day_of(minute_ms));
                 unknown.entry((tenant.clone(), day, true)).or_default().insert(id.0);
             }
         }
@@ -188,7 +195,8 @@ impl RowFilter<'_> {
         }
     }
 
-    /// An edge may still have own metrics about a tenant that has left its scope. They are no loss.
+    /// Whether a row may be one of the edge's metrics about itself. An edge may still have those
+    /// for a tenant that has left its scope, and dropping them is no loss.
     fn may_be_own_metric(&self, tenant: &Tenant, row: &Section<'_>) -> bool {
         let Section::Series { labels, .. } = *row else { return false };
         let is_own = |encoded| {
@@ -209,7 +217,8 @@ impl RowFilter<'_> {
                 || tenant.is_system()
                 || (tenant.is_built_in() && self.check.is_on_loopback)
         };
-        let mut asked = Vec::from_iter(unknown.iter_mut().filter(|((of, ..), _)| may_be_own(of)));
+        let mut asked: Vec<_> =
+            unknown.iter_mut().filter(|((tenant, ..), _)| may_be_own(tenant)).collect();
         for chunk in asked.chunks_mut(DAYS_PER_REQUEST) {
             let admitted =
                 self.throttle.admit_bytes(self.check.scope.max_rate, chunk.len() * DAY_BYTES);
@@ -237,7 +246,11 @@ impl RowFilter<'_> {
             let mut known = self.known.lock();
             for (((tenant, _, are_groups), ids), own) in chunk.iter_mut().zip(days) {
                 let seed = self.seed(&known, tenant, *are_groups);
-                ids_in(&own.ids).filter(|id| ids.remove(id)).for_each(|id| known.insert(seed, id));
+                for id in ids_in(&own.ids) {
+                    if ids.remove(&id) {
+                        known.insert(seed, id);
+                    }
+                }
             }
         }
         let with_tenant = |((tenant, ..), ids): ((Tenant, _, _), BTreeSet<u128>)| {
@@ -246,8 +259,8 @@ impl RowFilter<'_> {
         Ok(unknown.into_iter().flat_map(with_tenant).collect())
     }
 
-    /// Records the loss before the shard goes on without the rows. Only tenants in the scope are warned
-    /// of it, or the edge could put a warning on the queries of any tenant.
+    /// Records the loss of dropped rows before the shard goes on without them. Only tenants in the
+    /// scope are warned of it, or the edge could put a warning on the queries of any tenant.
     async fn record(
         &self,
         from_ms: i64,
@@ -275,14 +288,15 @@ impl RowFilter<'_> {
         };
         if !metadata.losses.has(&loss) {
             self.throttle.admit_change().await.map_err(|error| self.unavailable(error))?;
-            let tenants = Vec::from_iter(tenants.iter().take(8).map(Tenant::as_str)).join(", ");
+            let tenants = tenants.iter().take(8).map(Tenant::as_str).collect::<Vec<_>>().join(", ");
             warn!(edge = %self.edge, tenants, scope = %self.check.scope, "rows outside the scope of an edge are dropped");
             self.cluster.record_loss(loss).await.map_err(|error| self.unavailable(error))?;
         }
         Ok(())
     }
 
-    /// What is known under one scope does not count under another.
+    /// The seed for the hashes of a tenant's known ids. It depends on the scope, so that an id that
+    /// is known under one scope does not count under another.
     fn seed(&self, known: &KnownIds, tenant: &Tenant, are_groups: bool) -> u64 {
         let scope = self.check.scope;
         let flags = [are_groups, scope.has_tenant(tenant.as_str())].map(u8::from);
@@ -301,7 +315,8 @@ impl RowFilter<'_> {
     }
 }
 
-/// Looks the ids up in this core's replica.
+/// Looks up ids in this core's replica of a shard, and returns those whose labels are in the edge's
+/// scope.
 pub(crate) async fn check_ids(
     cluster: &Cluster,
     CheckIds { shard, edge, mut days }: CheckIds,
@@ -313,7 +328,7 @@ pub(crate) async fn check_ids(
     let mut visited = 0;
     for IdsOfDay { tenant, day_ms, are_groups, ids } in &mut days {
         let tenant = Tenant::new(tenant).map_err(|_| DecodeError::Bad("tenant"))?;
-        let wanted = BTreeSet::from_iter(ids_in(ids));
+        let wanted: BTreeSet<_> = ids_in(ids).collect();
         let allows = if *are_groups { RowCheck::allows_group } else { RowCheck::allows_series };
         let mut own = Vec::new();
         let visit = &mut |id, encoded: &[u8]| {
@@ -332,8 +347,12 @@ pub(crate) async fn check_ids(
 
 impl Default for KnownIds {
     fn default() -> Self {
-        let [recent, earlier] = Default::default();
-        KnownIds { seed: rand::random(), recent, earlier, recent_since: Instant::now() }
+        KnownIds {
+            seed: rand::random(),
+            recent: HashSet::default(),
+            earlier: HashSet::default(),
+            recent_since: Instant::now(),
+        }
     }
 }
 

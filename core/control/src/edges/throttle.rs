@@ -14,18 +14,21 @@ use tributary_raft::Cluster;
 
 /// What each message counts in the rate of a scope besides its payload, in bytes.
 pub(super) const MESSAGE_BYTES: usize = 1 << 10;
-/// The requests in a second that carry no batches, and as how many of them a change of the cluster
-/// metadata counts.
+/// The rate limit for an edge's requests that carry no batches.
 const REQUESTS_PER_SECOND: u64 = 1000;
+/// The number of requests that one change of the cluster metadata counts as.
 const CHANGE_REQUESTS: u64 = 100;
-/// Each start of an edge is a producer, which the shards remember long after it is closed.
+/// The burst size of an edge's new producers. They are limited because each start of an edge is a
+/// producer, which the shards remember long after it is closed.
 const NEW_PRODUCERS_AT_ONCE: u32 = 256;
 const NEW_PRODUCER_EVERY: Duration = Duration::from_secs(10);
-/// An edge closes its earlier producers before the next one sends, so it needs only one.
+/// The limit for an edge's open producers in a shard. An edge closes its earlier producers before
+/// the next one sends, so it needs only one.
 const MAX_OPEN_PRODUCERS: usize = 16;
 const REMEMBERED_PRODUCERS: usize = 64;
 const MAX_LOOKUPS: usize = 8;
-/// A request that would have to wait longer is rejected, so that it frees its memory.
+/// The longest delay of a request, in seconds. One that would have to wait longer is rejected, so
+/// that it frees its memory.
 const MAX_WAIT_S: u64 = 5;
 
 #[derive(Debug, Error)]
@@ -54,8 +57,8 @@ pub(super) struct Throttle {
     lookups: Semaphore,
 }
 
-/// A lookup, which counts in the rate of the scope when it ends. One that fails or is cancelled counts
-/// by its time, so an edge cannot have the work done for free.
+/// A running lookup of ids, whose cost counts toward the scope's rate limit when it is dropped. One
+/// that fails or is cancelled counts by its time, so an edge cannot have the work done for free.
 pub(super) struct Lookup<'a> {
     bytes: &'a Mutex<Rate>,
     max_rate: u64,
@@ -65,9 +68,9 @@ pub(super) struct Lookup<'a> {
 }
 
 struct Producers {
-    /// The latest ones, each with the shards that may take it.
+    /// The edge's latest producers, each with the shards for which it has been admitted.
     admitted: VecDeque<(ProducerId, BTreeSet<ShardId>)>,
-    /// The time at which the edge may again have [`NEW_PRODUCERS_AT_ONCE`].
+    /// The time at which the edge again has the full burst of [`NEW_PRODUCERS_AT_ONCE`].
     paid_until: Instant,
 }
 
@@ -84,7 +87,8 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    /// `max_rate` is that of the edge's scope.
+    /// Waits until the edge may send `bytes` within `max_rate`, the bytes per second that its scope
+    /// allows. Fails if that would take too long.
     pub(super) async fn admit_bytes(&self, max_rate: u64, bytes: usize) -> Result<(), Throttled> {
         take(&self.bytes, max_rate, bytes as u64).await.ok_or(Throttled::Bytes)
     }
@@ -159,7 +163,8 @@ impl Producers {
     }
 }
 
-/// Waits for the turn of an amount. Returns `None` if that is too far away.
+/// Waits until a rate limit allows `amount`, and counts it. Returns `None` without counting if the
+/// wait would exceed [`MAX_WAIT_S`].
 async fn take(rate: &Mutex<Rate>, per_second: u64, amount: u64) -> Option<()> {
     let wait_s = {
         let mut rate = rate.lock();

@@ -8,7 +8,7 @@ use tributary_runtime::DAY_MS;
 /// The backup may lag by this many milliseconds without a warning.
 const MAX_LAG_MS: i64 = 120_000;
 
-/// Returns `None` if no core has a backup URL.
+/// The status of the backup. `None` if no core has a backup URL.
 pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
     let backup = &state.backup;
     let membership = &state.membership;
@@ -21,7 +21,7 @@ pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
         url: membership.backup_url()?.to_owned(),
         complete_ms: backup.complete_ms(membership),
         pending_shards: pending.count() as u32,
-        verified_ms: Some(backup.verified_ms).filter(|time_ms| *time_ms > 0),
+        verified_ms: (backup.verified_ms > 0).then_some(backup.verified_ms),
         verification: Some(VerificationStatus {
             round,
             is_finished: ended_ms > 0,
@@ -38,8 +38,8 @@ pub(super) fn backup_warnings(
     cores: &[CoreStatus],
 ) -> Vec<String> {
     let failing = cores.iter().filter(|core| !core.backup_problem.is_empty());
-    let mut warnings =
-        Vec::from_iter(failing.map(|core| format!("{} {}", core.name, core.backup_problem)));
+    let mut warnings: Vec<_> =
+        failing.map(|core| format!("{} {}", core.name, core.backup_problem)).collect();
     let Some(url) = state.membership.backup_url() else { return warnings };
     for (_, core) in state.membership.staying().filter(|(_, core)| core.backup_url != url) {
         warnings.push(format!(

@@ -52,7 +52,7 @@ enum ReportError {
     Malformed(prost::DecodeError),
 }
 
-/// Returns why a task of the backup fails on this core, as long as one does.
+/// A callback that returns why a task of the backup fails on this core, or `None` while none does.
 pub type BackupProblem = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// Finds out the status of the cluster.
@@ -102,7 +102,7 @@ impl ClusterStatus {
         self.divergence.count()
     }
 
-    /// Returns `None` if no core has a backup URL.
+    /// The status of the backup. `None` if no core has a backup URL.
     pub fn backup(&self) -> Option<BackupStatus> {
         backup_status(&self.cluster.metadata())
     }
@@ -153,8 +153,8 @@ impl ClusterStatus {
         );
         for group in RaftGroupId::ON_ALL_CORES {
             let is_compared = group == RaftGroupId::METADATA && !self.cluster.is_alone();
-            let (entries, digest) =
-                is_compared.then(|| self.cluster.metadata_digest()).flatten().unzip();
+            let state = if is_compared { self.cluster.metadata_digest() } else { None };
+            let (entries, digest) = state.unzip();
             let entries = entries.or_else(|| self.cluster.applied_entries(group));
             shards.extend(entries.map(|entries| self.own_replica(group, entries, digest, None)));
         }
@@ -174,7 +174,7 @@ impl ClusterStatus {
         });
         let RulesHealth { lag_ms: rules_lag_ms, notification_problems, lagging_tenants } =
             self.rules.health();
-        let mut warnings = Vec::from_iter(about_past_revert(&self.cluster));
+        let mut warnings: Vec<_> = about_past_revert(&self.cluster).into_iter().collect();
         warnings.extend(lagging_tenants);
         warnings.extend(about_configuration(&name, &self.configured_settings, membership.settings));
         StatusResponse {
@@ -201,7 +201,8 @@ impl ClusterStatus {
         }
     }
 
-    /// All cores, and the replicas of those that answer.
+    /// Asks all cores for their reports, and merges them into the status of the cluster. It lists
+    /// all cores, and the replicas of those that respond.
     pub async fn get(&self) -> StatusResponse {
         let membership = self.cluster.membership();
         let asked: Vec<_> = membership.cores.keys().map(|id| self.report_of(*id)).collect();
@@ -224,11 +225,11 @@ impl ClusterStatus {
             (&a.id, b.is_connected, b.reported_ms).cmp(&(&b.id, a.is_connected, a.reported_ms))
         });
         edges.dedup_by(|a, b| a.id == b.id);
-        let meta = self.cluster.metadata();
+        let metadata = self.cluster.metadata();
         let evaluator = self.cluster.rule_states().evaluator;
         let cores = membership.cores.iter().map(|(id, member)| {
             let node = id_text(*id);
-            let placements = meta.placements.iter().filter(|(id, _)| id.is_shard());
+            let placements = metadata.placements.iter().filter(|(id, _)| id.is_shard());
             let reported = reports[id].as_ref().ok().and_then(|report| report.cores.first());
             let condition = self.cluster.condition_of(*id);
             CoreStatus {
@@ -255,21 +256,21 @@ impl ClusterStatus {
         });
         let mut cores: Vec<_> = cores.collect();
         cores.sort_by(|a, b| a.name.cmp(&b.name));
-        shards
-            .iter_mut()
-            .for_each(|shard| shard.refusal = self.refusal(shard.shard, &cores).into());
+        for shard in &mut shards {
+            shard.refusal = self.refusal(shard.shard, &cores).into();
+        }
         let mut status = StatusResponse {
             cluster: membership.cluster.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
             node: id_text(self.cluster.id()),
             level: membership.level,
             generation: membership.generation.into(),
-            registry_version: meta.tenant_registry.version,
+            registry_version: metadata.tenant_registry.version,
             evaluator: if evaluator.epoch > 0 { id_text(evaluator.core) } else { String::new() },
             settings: membership.settings.by_name(),
             warnings: Vec::new(),
-            losses: meta.losses.all().iter().map(loss_status).collect(),
-            backup: backup_status(&meta),
+            losses: metadata.losses.all().iter().map(loss_status).collect(),
+            backup: backup_status(&metadata),
             cores,
             shards,
             metadata: metadata_group,
@@ -281,7 +282,7 @@ impl ClusterStatus {
         status.warnings.extend(gray_failure_warnings(&self.cluster, &status, &diverged));
         let first_hand = reports.into_values().flatten().flat_map(|report| report.warnings);
         status.warnings.extend(first_hand);
-        status.warnings.extend(backup_warnings(&meta, self.cluster.now_ms(), &status.cores));
+        status.warnings.extend(backup_warnings(&metadata, self.cluster.now_ms(), &status.cores));
         status
     }
 
@@ -345,7 +346,9 @@ impl ClusterStatus {
             shard.is_being_rebuilt = true;
             faults = vec![format!("{} is rebuilding it", topology.membership.name(rebuild.core))];
         }
-        faults.extend((voters.len() < wanted.len()).then(|| "new replicas are being added".into()));
+        if voters.len() < wanted.len() {
+            faults.push("new replicas are being added".into());
+        }
         let to_copy = wanted.iter().filter(|core| match replica(**core) {
             Some(replica) => !replica.failure.is_empty(),
             None => reports.get(core).is_some_and(Result::is_ok),
@@ -391,7 +394,7 @@ impl ClusterStatus {
 fn loss_status(loss: &DataLoss) -> LossStatus {
     LossStatus {
         id: loss.id,
-        from_ms: Some(loss.from_ms).filter(|from_ms| *from_ms > 0),
+        from_ms: (loss.from_ms > 0).then_some(loss.from_ms),
         to_ms: loss.to_ms,
         period: loss.period(),
         shards: loss.shards.iter().copied().map(u32::from).collect(),
@@ -420,9 +423,9 @@ fn merge<'a>(
         let failure = "no reachable core has a healthy replica".into();
         (shard, ShardStatus { shard, failure, ..ShardStatus::default() })
     };
-    let mut all: BTreeMap<_, _> = ids.map(missing).collect();
+    let mut merged: BTreeMap<_, _> = ids.map(missing).collect();
     for report in reports {
-        let Some(shard) = all.get_mut(&report.shard) else { continue };
+        let Some(shard) = merged.get_mut(&report.shard) else { continue };
         if report.failure.is_empty() {
             shard.failure.clear();
         }
@@ -434,5 +437,5 @@ fn merge<'a>(
         shard.complete_to_ms = shard.complete_to_ms.max(report.complete_to_ms);
         shard.replicas.extend(report.replicas.iter().cloned());
     }
-    all.into_values().collect()
+    merged.into_values().collect()
 }

@@ -18,20 +18,23 @@ impl Divergence {
     /// Compares the replicas of a Raft group, and sets `has_diverged`.
     pub(super) fn check(&self, group: &mut ShardStatus) {
         let mut diverged = self.0.lock();
-        let digests = group.replicas.iter().filter_map(|replica| {
-            Some((&replica.node, replica.entries, replica.digest.filter(|_| replica.is_current)?))
-        });
-        let digests = Vec::from_iter(digests);
+        let current: Vec<_> = group
+            .replicas
+            .iter()
+            .filter(|replica| replica.is_current && replica.digest.is_some())
+            .collect();
         let mut odd = BTreeSet::new();
         let mut confirmed = BTreeSet::new();
-        for (node, entries, digest) in &digests {
-            let peers = digests.iter().filter(|other| other.0 != *node && other.1 == *entries);
-            let (equal, different): (Vec<&(_, _, u64)>, Vec<_>) =
-                peers.partition(|other| other.2 == *digest);
-            if !equal.is_empty() {
-                confirmed.insert(*node);
-            } else if !different.is_empty() {
-                odd.insert((*node).clone());
+        for replica in &current {
+            let mut peers = current
+                .iter()
+                .filter(|other| other.node != replica.node && other.entries == replica.entries)
+                .peekable();
+            let has_peers = peers.peek().is_some();
+            if peers.any(|other| other.digest == replica.digest) {
+                confirmed.insert(&replica.node);
+            } else if has_peers {
+                odd.insert(replica.node.clone());
             }
         }
         let known = diverged.entry(group.shard).or_default();

@@ -11,7 +11,7 @@ use tributary_raft::Cluster;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EdgeReport {
-    /// What waited in its outbox.
+    /// The number of messages that were waiting in the edge's outbox.
     pub(crate) waiting_messages: u64,
     pub(crate) waiting_bytes: u64,
     pub(crate) registry_version: u64,
@@ -19,7 +19,7 @@ pub(crate) struct EdgeReport {
     /// How far the edge's clock is ahead of the cluster time. Release 0.1.0 does not say.
     pub(crate) clock_offset_ms: Option<i64>,
     pub(crate) link: Option<EdgeLink>,
-    /// When it arrived.
+    /// When the report arrived at this core.
     pub(crate) at_ms: i64,
 }
 
@@ -73,7 +73,7 @@ impl EdgeReports {
         (self.cluster.now_ms() - report.at_ms).abs() <= Self::UNREACHABLE_AFTER_MS
     }
 
-    /// Returns whether the edge was unreachable before.
+    /// Stores an edge's report. Returns whether the edge was unreachable before.
     pub(crate) fn add(&self, edge: EdgeId, report: EdgeReport) -> bool {
         let report = EdgeReport { at_ms: self.cluster.now_ms(), ..report };
         let mut reports = self.by_edge.lock();

@@ -10,7 +10,7 @@ use tributary_model::rfc3339;
 use tributary_raft::Cluster;
 use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
 
-use super::metrics::edge_lags_ms;
+use super::edge_lags::edge_lags_ms;
 
 /// An edge is late from this lag on, as in the alert `TributaryEdgeLagging`.
 const MAX_EDGE_LAG_MS: i64 = 120_000;
@@ -21,24 +21,33 @@ const REVERT_WARNING: Duration = Duration::from_secs(15 * 60);
 /// The most edges that one warning names.
 const MAX_NAMED_EDGES: usize = 5;
 
-/// `diverged` has the ids of the cores whose replicas differ from the others.
+/// The warnings about links, slow cores, clocks, rules, diverged replicas and edges. `diverged` has
+/// the ids of the cores whose replicas differ from the others.
 pub(super) fn gray_failure_warnings(
     cluster: &Cluster,
     status: &StatusResponse,
     diverged: &BTreeSet<String>,
 ) -> Vec<String> {
-    let mut warnings = Vec::from_iter(status.faulty_links().into_iter().map(about_link));
+    let mut warnings: Vec<_> = status
+        .faulty_links()
+        .into_iter()
+        .map(|(from, to, relay)| about_link(from, to, relay))
+        .collect();
     for core in &status.cores {
         warnings.extend(about_slowness(core));
         warnings.extend(about_clock(core));
-        warnings.extend(core.is_reverted.then(|| format!(
-            "{} was started from an earlier state of its disk, and does not vote until its replicas are copied again: keep the other cores running",
-            core.name
-        )));
-        warnings.extend(core.rules_lag_ms.map(|_| format!(
-            "{} does not keep up with the rules, so alerts come late: 'tributary ctl rule list' shows the rule groups, and its log says why",
-            core.name
-        )));
+        if core.is_reverted {
+            warnings.push(format!(
+                "{} was started from an earlier state of its disk, and does not vote until its replicas are copied again: keep the other cores running",
+                core.name
+            ));
+        }
+        if core.rules_lag_ms.is_some() {
+            warnings.push(format!(
+                "{} does not keep up with the rules, so alerts come late: 'tributary ctl rule list' shows the rule groups, and its log says why",
+                core.name
+            ));
+        }
         warnings.extend(core.notification_problems.iter().cloned());
     }
     warnings.extend(diverged.iter().map(|node| format!(
@@ -50,7 +59,8 @@ pub(super) fn gray_failure_warnings(
     warnings
 }
 
-/// Small replicas are copied within seconds, so this core tells of its revert for a while longer.
+/// The warning that this core's disk was reverted a short while ago. Small replicas are copied
+/// within seconds, so the warning about the revert itself could go unseen.
 pub(super) fn about_past_revert(cluster: &Cluster) -> Option<String> {
     let since = cluster.since_revert().filter(|since| *since < REVERT_WARNING)?;
     let is_copied = !cluster.condition_of(cluster.id())?.is_reverted;
@@ -61,10 +71,10 @@ pub(super) fn about_past_revert(cluster: &Cluster) -> Option<String> {
     ))
 }
 
-fn about_link((one, other, relay): (&str, &str, Option<&str>)) -> String {
+fn about_link(from: &str, to: &str, relay: Option<&str>) -> String {
     let detour = relay.map_or("no core can relay".into(), |relay| format!("{relay} relays"));
     format!(
-        "UDP between {one} and {other} is blocked or loses packets, and {detour} their requests: check the firewalls and routes between the two"
+        "UDP between {from} and {to} is blocked or loses packets, and {detour} their requests: check the firewalls and routes between the two"
     )
 }
 
@@ -91,7 +101,7 @@ fn about_clock(core: &CoreStatus) -> Option<String> {
     Some(format!("the clock of {} is {offset}: check its time synchronisation", core.name))
 }
 
-/// Describes the offset of a clock, if that is wrong.
+/// Describes the offset of a clock from the cluster time. `None` if it is within the tolerance.
 fn wrong_by(offset_ms: i64) -> Option<String> {
     let direction = if offset_ms > 0 { "ahead of" } else { "behind" };
     let size_ms = offset_ms.unsigned_abs();
@@ -126,20 +136,21 @@ fn about_edges(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
         let name = metadata.edges.get(&edge.id)?.name.short();
         Some(format!("{name} is {}", wrong_by(edge.clock_offset_ms?)?))
     });
-    let late = some_of(late.collect()).map(|edges| format!(
+    let late = short_list(late.collect()).map(|edges| format!(
         "some edges are late, so queries and rules lack their latest counts ({edges}): check that they run and reach the cores, or remove them with 'tributary ctl edge remove'"
     ));
-    let wrong_clocks = some_of(wrong_clocks.collect()).map(|edges| {
+    let wrong_clocks = short_list(wrong_clocks.collect()).map(|edges| {
         format!("the clocks of some edges are wrong ({edges}): check their time synchronisation")
     });
     late.into_iter().chain(wrong_clocks).collect()
 }
 
 /// Lists the first items, and counts the others. Returns `None` if there are none.
-fn some_of(mut items: Vec<String>) -> Option<String> {
+fn short_list(mut items: Vec<String>) -> Option<String> {
     if let more @ 1.. = items.len().saturating_sub(MAX_NAMED_EDGES) {
         items.truncate(MAX_NAMED_EDGES);
         items.push(format!("and {more} more"));
     }
-    Some(items.join(", ")).filter(|list| !list.is_empty())
+    let list = items.join(", ");
+    (!list.is_empty()).then_some(list)
 }

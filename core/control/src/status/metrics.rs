@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use tributary_proto::EdgeId;
 use tributary_raft::Cluster;
 use tributary_runtime::{Metric, metric_specs};
 
 use super::cluster_status::ClusterStatus;
+use super::edge_lags::edge_lags_ms;
 use super::edge_reports::EdgeReports;
 
 pub(crate) struct NodeMetrics<'a> {
@@ -45,9 +45,9 @@ impl NodeMetrics<'_> {
     pub(crate) fn collect(&self) -> Vec<Metric> {
         let now_ms = self.cluster.now_ms();
         let lags = edge_lags_ms(self.cluster).into_iter();
-        let mut metrics = Vec::from_iter(
-            lags.map(|((name, region), ms)| EDGE_LAG.of(&[&name, &region], ms as f64 / 1000.0)),
-        );
+        let mut metrics: Vec<_> = lags
+            .map(|((name, region), ms)| EDGE_LAG.of(&[&name, &region], ms as f64 / 1000.0))
+            .collect();
         metrics.extend(self.clock_offsets());
         metrics.extend(self.edge_clock_offsets());
         let deletion_lag_s = self.cluster.deletion_ms().map(|time_ms| (now_ms - time_ms) / 1000);
@@ -74,9 +74,11 @@ impl NodeMetrics<'_> {
     fn edge_clock_offsets(&self) -> Vec<Metric> {
         let state = self.cluster.metadata();
         let connected = self.reports.all().into_iter().filter(|edge| edge.is_connected);
-        let by_name = BTreeMap::from_iter(connected.filter_map(|edge| {
-            Some((state.edges.get(&edge.id)?.name.short(), edge.clock_offset_ms? / 1000))
-        }));
+        let by_name: BTreeMap<_, _> = connected
+            .filter_map(|edge| {
+                Some((state.edges.get(&edge.id)?.name.short(), edge.clock_offset_ms? / 1000))
+            })
+            .collect();
         let metric = |(name, offset_s): (&str, i64)| EDGE_CLOCK_OFFSET.of(&[name], offset_s as f64);
         by_name.into_iter().map(metric).collect()
     }
@@ -91,30 +93,4 @@ impl NodeMetrics<'_> {
         }
         metrics
     }
-}
-
-/// The lag of each edge in this core's shards, by its name and region. An edge with several ids lags
-/// as much as the slowest of them, since queries wait for each.
-pub(super) fn edge_lags_ms(cluster: &Cluster) -> BTreeMap<(String, String), i64> {
-    let mut by_id = BTreeMap::<EdgeId, i64>::new();
-    for view in cluster.store().views() {
-        let completeness = view.completeness();
-        for (producer, watermark_ms) in completeness.live.iter() {
-            if *watermark_ms > i64::MIN {
-                let lowest_ms = by_id.entry(producer.edge).or_insert(i64::MAX);
-                *lowest_ms = (*lowest_ms).min(*watermark_ms);
-            }
-        }
-    }
-    let state = cluster.metadata();
-    let now_ms = cluster.now_ms();
-    let mut by_name = BTreeMap::new();
-    for (id, watermark_ms) in by_id {
-        if let Some(edge) = state.edges.get(&id.to_string()).filter(|edge| !edge.is_core()) {
-            let name = edge.name.short().to_owned();
-            let lag_ms = by_name.entry((name, edge.region.clone())).or_insert(i64::MIN);
-            *lag_ms = now_ms.saturating_sub(watermark_ms).max(*lag_ms);
-        }
-    }
-    by_name
 }

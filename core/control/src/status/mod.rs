@@ -2,11 +2,12 @@
 //!
 //! - `cluster_status` unites the reports of all cores, and `edge_reports` keeps those of edges.
 //! - `warnings`, `gray_failures`, `divergence`, `backup` and `readiness` draw conclusions from them.
-//! - `metrics` reports on the other nodes.
+//! - `metrics` reports on the other nodes, and `edge_lags` measures how far the edges lag.
 
 mod backup;
 mod cluster_status;
 mod divergence;
+mod edge_lags;
 mod edge_reports;
 mod gray_failures;
 pub(crate) mod metrics;

@@ -32,14 +32,15 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
     }
 }
 
-/// A Raft group has no leader for a moment at every election, so a quorum of healthy replicas
-/// counts too.
+/// Whether a Raft group has a leader, or a quorum of healthy replicas. The latter counts too, since
+/// a Raft group has no leader for a moment at every election.
 pub(crate) fn has_quorum(group: &ShardStatus, metadata: &ClusterMetadata) -> bool {
     let placement = metadata.placements.get(&RaftGroupId(group.shard));
     !group.leader.is_empty() || placement.is_none_or(|known| have_quorum(&known.voters, group))
 }
 
-/// A Raft group in which a core may vote, and whose working replicas form no quorum.
+/// Finds a Raft group that needs a core for its quorum: the core may vote in it, and its working
+/// replicas form no quorum.
 pub(crate) fn group_that_needs<'a>(
     core: u64,
     status: &'a StatusResponse,
@@ -73,7 +74,8 @@ fn have_quorum(voters: &BTreeSet<u64>, group: &ShardStatus) -> bool {
     })
 }
 
-/// The one of these cores whose healthy replica would win an election.
+/// The core among `cores` whose healthy replica has the most advanced log, and so would win an
+/// election.
 pub(crate) fn furthest_replica(
     group: &ShardStatus,
     cores: impl Iterator<Item = u64>,

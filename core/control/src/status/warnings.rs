@@ -10,9 +10,10 @@ use tributary_raft::Cluster;
 
 use super::readiness::{best_survivor, can_be_rebuilt, can_change, group_that_needs, has_quorum};
 
-/// A disk that will be full in fewer days gets a warning, and the alert `TributaryDiskFillingUp`.
+/// The forecast in days below which a disk gets a warning, and the alert `TributaryDiskFillingUp`.
 const MIN_DAYS_UNTIL_FULL: u32 = 14;
-/// With less free space, a core has lost its reserve too.
+/// The free space below which a disk counts as completely full. The core has then used up its
+/// reserve too.
 const MIN_WRITABLE_BYTES: u64 = 1 << 20;
 
 pub(super) fn warnings(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
@@ -34,7 +35,9 @@ pub(super) fn warnings(cluster: &Cluster, status: &StatusResponse) -> Vec<String
     warnings
 }
 
-/// A cluster never takes over the settings in the file of a core, since that may be an old one.
+/// Warns of each setting in which a core's configuration differs from the cluster, with the command
+/// that adopts it. A cluster never takes over the settings in the file of a core, since that may be
+/// an old one.
 ///
 /// The commands come in an order in which each is accepted. A coarser resolution may never be kept
 /// for a shorter time than a finer one, and by their names the coarser ones come first.
@@ -70,11 +73,14 @@ fn about_shards(
         let stopped = replicas.iter().find(|replica| replica.stopped_at.is_some());
         warnings.extend(stopped.map(|replica| replica.failure.clone()));
     }
-    let lost = Vec::from_iter(shards.iter().filter(|shard| {
-        !has_quorum(shard, &metadata)
-            && shard.replicas.iter().all(|replica| replica.stopped_at.is_none())
-            && !shard.is_being_rebuilt
-    }));
+    let lost: Vec<_> = shards
+        .iter()
+        .filter(|shard| {
+            !has_quorum(shard, &metadata)
+                && shard.replicas.iter().all(|replica| replica.stopped_at.is_none())
+                && !shard.is_being_rebuilt
+        })
+        .collect();
     if !lost.is_empty() {
         let advice = if lost.iter().all(|shard| can_be_rebuilt(shard, &metadata)) {
             "run 'tributary ctl shard rebuild'"
@@ -87,9 +93,9 @@ fn about_shards(
             shards.len()
         ));
     }
-    let blocked = BTreeSet::from_iter(cores.iter().flat_map(|core| &core.blocked_shards));
+    let blocked: BTreeSet<_> = cores.iter().flat_map(|core| &core.blocked_shards).collect();
     if !blocked.is_empty() {
-        let numbers = Vec::from_iter(blocked.iter().map(ToString::to_string)).join(" ");
+        let numbers = blocked.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         warnings.push(format!(
             "some shards have lost acknowledged batches, and refuse later ones: put their data back. To go on with what the backup and the edges have, run 'tributary ctl shard rebuild --force {numbers}'"
         ));
@@ -207,13 +213,13 @@ fn about_lost_quorum(cluster: &Cluster, status: &StatusResponse) -> String {
     let is_lost = |core: &&CoreStatus| {
         !core.is_up && membership.id_of(&core.name).is_some_and(|id| id_text(id) == core.node)
     };
-    let lost = Vec::from_iter(status.cores.iter().filter(is_lost).map(|core| core.name.as_str()));
+    let lost: Vec<_> = status.cores.iter().filter(is_lost).map(|core| core.name.as_str()).collect();
     let flag = if lost.is_empty() { String::new() } else { format!(" --lost {}", lost.join(",")) };
-    let run = format!("run 'tributary ctl core force-new-cluster{flag}'");
+    let command = format!("run 'tributary ctl core force-new-cluster{flag}'");
     let way_out = match best_survivor(cluster, status) {
         None => "restore the cluster from its backup".to_owned(),
-        Some(id) if id == cluster.id() => run,
-        Some(id) => format!("then on {}, {run}", membership.name(id)),
+        Some(id) if id == cluster.id() => command,
+        Some(id) => format!("then on {}, {command}", membership.name(id)),
     };
     format!(
         "the cluster has no quorum: start the cores that are down. If their data is lost for good, {way_out}"
@@ -232,7 +238,7 @@ mod tests {
     fn commands(in_use_days: [u64; 2], configured_days: [u64; 2]) -> Vec<String> {
         let named = |days: [u64; 2]| {
             let names = ["raw", "hours"].map(|name| format!("store.retention.{name}"));
-            BTreeMap::from_iter(names.into_iter().zip(days.map(|days| days * DAY_MS as u64)))
+            names.into_iter().zip(days.map(|days| days * DAY_MS as u64)).collect::<BTreeMap<_, _>>()
         };
         let in_use = Settings::from_names(&named(in_use_days));
         let command = |warning: String| {

@@ -35,16 +35,19 @@ use crate::error::ControlError;
 
 const MIN_PAUSE: Duration = Duration::from_secs(20);
 const MAX_PAUSE: Duration = Duration::from_secs(300);
-/// Within those bounds, the pause after a round is so many times as long as the round.
+/// The pause after a round of learning is this many times its duration, within `MIN_PAUSE` and
+/// `MAX_PAUSE`.
 const PAUSE_FACTOR: u32 = 50;
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// A name is established if it had so many spans in the day that ended this long ago.
+/// The number of spans in a day from which on a span name counts as established.
 const ESTABLISHED_SPANS: f64 = 100.0;
+/// How long ago the day ends in which the spans of established names are counted.
 const ESTABLISHED_BEFORE_MS: i64 = 600_000;
-/// A service with less free capacity gives up the templates that it no longer uses.
+/// The free capacity below which a service gives up the templates that it no longer uses.
 const LITTLE_BYTES: usize = 8 << 10;
-/// The interval at which that is checked, and at which proposed templates get their kept names.
+/// The interval at which unused templates are looked for, and at which proposed templates get their
+/// kept names.
 const REVIEW_EVERY: Duration = Duration::from_secs(900);
 
 pub struct TemplateLearner {
@@ -66,7 +69,7 @@ impl TemplateLearner {
         TemplateLearner { cluster, rules, series, cardinality, samples: Mutex::default() }
     }
 
-    /// Learns, and passes on the samples of the edges in this process.
+    /// Learns templates, and passes the samples of the edges in this process on to the leader.
     pub async fn run(self: Arc<Self>) {
         let report = self.cluster.access().report_span_names(|names| self.send_to_leader(names));
         tokio::join!(Box::pin(report), Box::pin(self.learn()));
@@ -85,7 +88,9 @@ impl TemplateLearner {
         let registry = self.cluster.access().tenant_registry();
         let day = self.cluster.now_ms() / DAY_MS;
         let mut samples = self.samples.lock();
-        names.samples.into_iter().for_each(|sample| samples.add(sample, &registry, day));
+        for sample in names.samples {
+            samples.add(sample, &registry, day);
+        }
         samples.shrink();
     }
 
@@ -108,7 +113,7 @@ impl TemplateLearner {
 
     async fn learn_all(&self, is_review: bool) {
         let news = self.samples.lock().take_news(&self.cluster.access().tenant_registry());
-        let mut due = BTreeMap::from_iter(news.into_iter().map(|service| (service, true)));
+        let mut due: BTreeMap<_, _> = news.into_iter().map(|service| (service, true)).collect();
         // A new rule can need a name of any service that has templates.
         for (tenant, templates) in &self.cluster.access().tenant_registry().templates {
             for service in templates.by_service.keys() {
@@ -156,7 +161,8 @@ impl TemplateLearner {
         Ok(())
     }
 
-    /// Returns `None` unless the sample suggests new templates, and the service may get any.
+    /// Proposes new templates from a service's sampled names. `None` if the sample suggests none,
+    /// or if the service may not get any.
     async fn propose(
         &self,
         tenant: &Tenant,
@@ -169,7 +175,8 @@ impl TemplateLearner {
         if !known.has_learned() && !self.needs_templates(tenant, service, &sample).await? {
             return Ok(None);
         }
-        Ok(Some(off_runtime(|| propose(&sample.names, known))).filter(|new| !new.is_empty()))
+        let proposal = off_runtime(|| propose(&sample.names, known));
+        Ok((!proposal.is_empty()).then_some(proposal))
     }
 
     /// Whether a service has too many names, and keeps getting new ones.
@@ -218,7 +225,7 @@ impl TemplateLearner {
         Ok(changes)
     }
 
-    /// The names that had spans in the 24 hours up to a time.
+    /// The number of spans of each of a service's span names, in the 24 hours up to `end_ms`.
     async fn spans_by_name(
         &self,
         tenant: &Tenant,

@@ -28,7 +28,8 @@ metric_specs! {
     Gauge "tributary_tenant_templates" ["tenant", "service"] => TEMPLATES;
 }
 
-/// Every edge gets the templates of all tenants. A tenant may have as much as remains of this.
+/// The size limit for the templates of all tenants, which every edge gets. A tenant may have as
+/// much as remains of it.
 const MAX_CLUSTER_BYTES: usize = 16 << 20;
 const MAX_SERVICE_NAME_BYTES: usize = 256;
 
@@ -165,10 +166,10 @@ fn used_bytes(registry: &TenantRegistry, tenant: &Tenant) -> usize {
 /// The bytes that learning may add to a service. It may have as much as its tenant has left, so
 /// other services and the operator still have capacity.
 fn free_bytes(registry: &TenantRegistry, tenant: &Tenant, service: &ServiceTemplates) -> usize {
-    let of_tenant = used_bytes(registry, tenant);
-    let of_all: usize = registry.templates.values().map(TenantTemplates::bytes).sum();
-    let in_cluster = MAX_CLUSTER_BYTES.saturating_sub(of_all + of_tenant) / 2;
+    let tenant_bytes = used_bytes(registry, tenant);
+    let cluster_bytes: usize = registry.templates.values().map(TenantTemplates::bytes).sum();
+    let in_cluster = MAX_CLUSTER_BYTES.saturating_sub(cluster_bytes + tenant_bytes) / 2;
     let in_tenant =
-        Limit::NAME_TEMPLATE_BYTES.allowed.saturating_sub(of_tenant + service.bytes()) / 2;
+        Limit::NAME_TEMPLATE_BYTES.allowed.saturating_sub(tenant_bytes + service.bytes()) / 2;
     in_cluster.min(in_tenant)
 }

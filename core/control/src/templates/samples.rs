@@ -11,7 +11,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cardinality::MAX_HONEST_NAMES;
 
-/// The memory of all samples. It is divided equally among tenants, and then among their services.
+/// The memory limit for all samples. It is divided equally among tenants, and then among their
+/// services.
 const MAX_BYTES: usize = 24 << 20;
 const MAX_SERVICE_BYTES: usize = 8 << 20;
 
@@ -28,7 +29,8 @@ pub(super) struct ServiceSample {
 }
 
 impl Samples {
-    /// A sample for which the tenant registry has not asked is ignored.
+    /// Adds the span names that an edge has sampled for a service. A sample for which the tenant
+    /// registry has not asked is ignored.
     pub(super) fn add(&mut self, sample: SampledNames, registry: &TenantRegistry, day: i64) {
         let SampledNames { tenant, service, with_template, without_template } = sample;
         let tenant =
@@ -52,9 +54,9 @@ impl Samples {
     }
 
     pub(super) fn shrink(&mut self) {
-        let of_tenant = MAX_BYTES / self.0.len().max(1);
+        let tenant_bytes = MAX_BYTES / self.0.len().max(1);
         for services in self.0.values_mut() {
-            let max_bytes = MAX_SERVICE_BYTES.min(of_tenant / services.len());
+            let max_bytes = MAX_SERVICE_BYTES.min(tenant_bytes / services.len());
             for sample in services.values_mut() {
                 sample.names.shrink_to(max_bytes, &mut rand::thread_rng());
             }
@@ -88,5 +90,8 @@ impl ServiceSample {
 }
 
 fn is_wanted(registry: &TenantRegistry, tenant: &Tenant, service: &str) -> bool {
-    registry.restrictions.get(tenant).is_some_and(|of| of.sampled_services.contains(service))
+    registry
+        .restrictions
+        .get(tenant)
+        .is_some_and(|restrictions| restrictions.sampled_services.contains(service))
 }

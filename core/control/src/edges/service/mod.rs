@@ -46,7 +46,7 @@ const REMOVED: &str = "this edge was removed from its cluster: switch it off, or
 pub(super) const TOO_OLD_FOR_LABELS: &str = "an edge of release 0.1.0 adds no other label of a scope than the region of its token: upgrade it first";
 const UNREGISTERED: &str = "the cluster has no registration of this edge: start it with a new token from 'tributary ctl edge token --name'";
 
-/// The result of a step. An error is the rejection that the edge gets.
+/// The result of a step in serving an edge's request. An error is the rejection that the edge gets.
 type Answered<T> = Result<T, EdgeRejection>;
 
 pub(crate) enum EdgeRejection {
@@ -89,12 +89,12 @@ impl<'a> EdgeService<'a> {
         peer: &'a PeerIdentity,
     ) -> Self {
         let cluster = &control.cluster;
-        let account = control.accounts.of(&peer.name);
+        let account = control.accounts.for_edge(&peer.name);
         EdgeService { control, cluster, redirects, peer, account, arrival: cluster.metadata() }
     }
 
-    /// This match has no default arm, so a new kind of request does not compile until someone has
-    /// decided whether edges may send it.
+    /// Serves one request of the edge. The match has no default arm, so a new kind of request does
+    /// not compile until someone has decided whether edges may send it.
     pub(crate) async fn answer(
         mut self,
         request: RequestKind,
@@ -144,8 +144,9 @@ impl<'a> EdgeService<'a> {
         }
     }
 
-    /// An edge whose registration this core lacks would have no scope. It has just joined at another
-    /// core, or its registration has expired or was lost in a restore.
+    /// Catches up with the cluster metadata if this core lacks the edge's registration, and rejects
+    /// the edge if there is none, since it would have no scope. It has just joined at another core,
+    /// or its registration has expired or was lost in a restore.
     async fn await_registration(&mut self) -> Answered<()> {
         let is_known =
             |metadata: &ClusterMetadata| metadata.registrations.nodes.contains_key(&self.peer.name);
@@ -177,12 +178,16 @@ impl<'a> EdgeService<'a> {
     }
 
     fn check_tenant(&self, tenant: &str) -> Answered<()> {
-        let reason =
-            || EdgeRejection::Rejected("the tenant is outside the scope of this edge".into());
-        self.has_tenant(tenant).then_some(()).ok_or_else(reason)
+        if !self.has_tenant(tenant) {
+            return Err(EdgeRejection::Rejected(
+                "the tenant is outside the scope of this edge".into(),
+            ));
+        }
+        Ok(())
     }
 
-    /// An edge names its own region only if its registration has none.
+    /// The edge's region, from its scope or its registration. The region that the edge has
+    /// `claimed` counts only if these have none.
     fn region(&self, claimed: String) -> String {
         let fixed = self.scope().and_then(|scope| scope.labels.get(EdgeScope::REGION));
         let registered = self.arrival.registrations.nodes.get(&self.peer.name);
@@ -226,7 +231,9 @@ impl<'a> EdgeService<'a> {
         }
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
         self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
-        if let Some(feed) = feed.filter(|_| membership.level >= Levels::FEEDS) {
+        if let Some(feed) = feed
+            && membership.level >= Levels::FEEDS
+        {
             self.put_feed(id, &feed, replaces_feed).await?;
         }
         tenants.retain(|tenant, _| self.has_tenant(tenant));
@@ -283,7 +290,8 @@ impl<'a> EdgeService<'a> {
         }
     }
 
-    /// The scope and the version of the tenant registry have to come from the same state.
+    /// Encodes the part of the tenant registry that the edge may see. Its scope and the registry's
+    /// version have to come from the same state of the cluster metadata.
     fn own_registry(&self) -> Answered<Bytes> {
         let metadata = self.cluster.metadata();
         let scope = metadata.registrations.scope_of(&self.peer.name);
@@ -345,8 +353,8 @@ impl<'a> EdgeService<'a> {
         let edge = edge_id(&request.edge)?;
         self.check_quorum()?;
         self.admit(&request.cluster, edge).await?;
-        let named =
-            BTreeSet::from_iter(request.tenants.iter().filter_map(|name| Tenant::new(name).ok()));
+        let named: BTreeSet<_> =
+            request.tenants.iter().filter_map(|name| Tenant::new(name).ok()).collect();
         let mut tenants = named.clone();
         tenants.retain(|tenant| self.has_tenant(tenant.as_str()));
         let log = self.cluster.metadata().delete_log();
@@ -415,8 +423,8 @@ impl<'a> EdgeService<'a> {
         let is_replaced = |(known_id, known): &(&String, &EdgeMember)| {
             known.name == member.name && known.signed_off_ms.is_some() && **known_id != id
         };
-        let replaced =
-            Vec::from_iter(state.edges.iter().filter(is_replaced).map(|(id, _)| id.clone()));
+        let replaced: Vec<_> =
+            state.edges.iter().filter(is_replaced).map(|(id, _)| id.clone()).collect();
         if !replaced.is_empty() && self.scope().is_some() {
             let closed = Box::pin(self.control.edges.close(&replaced)).await;
             closed.map_err(|error| EdgeRejection::Unavailable(error.to_string()))?;
@@ -428,7 +436,8 @@ impl<'a> EdgeService<'a> {
         let id = id.to_string();
         let reported = Feed::decode(reported).map_err(unreadable)?;
         let known = self.cluster.metadata().feeds.get(&id).cloned();
-        let mut feed = known.as_deref().filter(|_| !replaces).cloned().unwrap_or_default();
+        let mut feed =
+            if replaces { Feed::default() } else { known.as_deref().cloned().unwrap_or_default() };
         feed.merge(&reported);
         if known.as_deref() == Some(&feed) {
             return Ok(());
@@ -448,7 +457,7 @@ impl<'a> EdgeService<'a> {
         }
     }
 
-    /// An edge that was removed from the cluster gets this kind of `refusal`.
+    /// Fails if the edge was removed from the cluster. `refusal` decides the kind of the rejection.
     fn check_registered(&self, refusal: fn(String) -> EdgeRejection) -> Answered<()> {
         if is_removed(self.cluster, self.peer) { Err(refusal(REMOVED.into())) } else { Ok(()) }
     }
@@ -500,7 +509,8 @@ impl<'a> EdgeService<'a> {
     }
 }
 
-/// Whether an edge of these levels in this region adds the labels of a scope to its data.
+/// Whether an edge with these format levels and this region is able to add all labels of a scope to
+/// its data.
 pub(super) fn can_follow(levels: Levels, region: &str, scope: &EdgeScope) -> bool {
     let is_region =
         |(name, value): (&String, &String)| name == EdgeScope::REGION && value == region;

@@ -28,8 +28,8 @@ impl EdgeService<'_> {
         let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
         let message = message.map_err(unreadable)?;
         self.admit(&request.cluster, message.producer().edge).await?;
-        let mut answers = self.propose_to(request.shard, vec![message]).await?;
-        Ok(ResponseKind::Propose(answers.remove(0)))
+        let mut responses = self.propose_to(request.shard, vec![message]).await?;
+        Ok(ResponseKind::Propose(responses.remove(0)))
     }
 
     pub(super) async fn propose_bundle(
@@ -38,13 +38,13 @@ impl EdgeService<'_> {
         bulk: Bytes,
     ) -> Answered<ResponseKind> {
         let malformed = || EdgeRejection::Rejected("the bundle is malformed".into());
-        let runs = request.shards.chunk_by(u32::eq).count();
-        if !(1..=self.cluster.store().shards().into()).contains(&runs) {
+        let ranges = request.shards.chunk_by(u32::eq).count();
+        if !(1..=self.cluster.store().shards().into()).contains(&ranges) {
             self.check_cluster(&request.cluster)?;
             return Err(malformed());
         }
         let count = request.shards.len();
-        if !request.is_packed && count > runs {
+        if !request.is_packed && count > ranges {
             return Err(malformed());
         }
         let bytes =
@@ -57,39 +57,42 @@ impl EdgeService<'_> {
             return Err(malformed());
         }
         self.admit(&request.cluster, edge).await?;
-        let answers = self.propose_to_each(&request.shards, messages).await?;
-        Ok(ResponseKind::ProposeBundle(BundleResponse { answers }))
+        let responses = self.propose_to_each(&request.shards, messages).await?;
+        Ok(ResponseKind::ProposeBundle(BundleResponse { answers: responses }))
     }
 
-    /// Gives up on shards that take much longer than most, since the edge waits for all of them.
+    /// Proposes the messages of a bundle to their shards concurrently. It gives up on shards that
+    /// take much longer than most, since the edge waits for all of them.
     async fn propose_to_each(
         &self,
         shards: &[u32],
         messages: Vec<ProducerMessage>,
     ) -> Answered<Vec<CommandResponse>> {
         let mut messages = messages.into_iter();
-        let runs = Vec::from_iter(shards.chunk_by(u32::eq));
+        let ranges: Vec<_> = shards.chunk_by(u32::eq).collect();
         let mut waiting = FuturesUnordered::new();
-        for (position, run) in runs.iter().enumerate() {
-            let own = messages.by_ref().take(run.len()).collect();
-            waiting.push(self.propose_to(run[0], own).map_ok(move |answers| (position, answers)));
+        for (position, range) in ranges.iter().enumerate() {
+            let own = messages.by_ref().take(range.len()).collect();
+            waiting.push(
+                self.propose_to(range[0], own).map_ok(move |responses| (position, responses)),
+            );
         }
-        let mut by_run: BTreeMap<_, _> =
-            waiting.by_ref().take(runs.len().div_ceil(2)).try_collect().await?;
+        let mut by_range: BTreeMap<_, _> =
+            waiting.by_ref().take(ranges.len().div_ceil(2)).try_collect().await?;
         let mut others = pin!(waiting.take_until(sleep(ProposeBundle::STRAGGLER_TIMEOUT)));
-        while let Some((position, answers)) = others.try_next().await? {
-            by_run.insert(position, answers);
+        while let Some((position, responses)) = others.try_next().await? {
+            by_range.insert(position, responses);
         }
-        let mut answers = Vec::new();
-        for (position, run) in runs.iter().enumerate() {
-            let shard = self.shard(run[0])?;
-            let is_slow = || unavailable(shard, "it is slow".into(), run.len());
-            answers.extend(by_run.remove(&position).unwrap_or_else(is_slow));
+        let mut responses = Vec::new();
+        for (position, range) in ranges.iter().enumerate() {
+            let shard = self.shard(range[0])?;
+            let is_slow = || unavailable(shard, "it is slow".into(), range.len());
+            responses.extend(by_range.remove(&position).unwrap_or_else(is_slow));
         }
-        Ok(answers)
+        Ok(responses)
     }
 
-    /// Proposes one message or a run of batches, and returns the response to each.
+    /// Proposes one message or a batch range to a shard, and returns the response to each message.
     async fn propose_to(
         &self,
         shard: u32,
@@ -98,7 +101,7 @@ impl EdgeService<'_> {
         let shard = self.shard(shard)?;
         let count = messages.len();
         let proposed = async {
-            // A message that is refused ends the run. Those in front of it are proposed.
+            // A message that is refused ends the batch range. Those before it are proposed.
             let mut refusal = None;
             for (position, message) in messages.iter_mut().enumerate() {
                 if let Err(error) = Box::pin(self.confine(shard, message)).await {
@@ -106,15 +109,15 @@ impl EdgeService<'_> {
                     break;
                 }
             }
-            let mut answers = match &messages[..refusal.as_ref().map_or(count, |(at, _)| *at)] {
+            let mut responses = match &messages[..refusal.as_ref().map_or(count, |(at, _)| *at)] {
                 [] => Vec::new(),
                 [message] => vec![self.cluster.propose(shard, message.clone()).await],
                 batches => self.cluster.propose_run(shard, batches).await,
             };
             if let Some((_, error)) = refusal {
-                answers.resize(count, Err(error));
+                responses.resize(count, Err(error));
             }
-            answers
+            responses
         };
         tokio::select! {
             biased;
@@ -122,13 +125,13 @@ impl EdgeService<'_> {
                 self.check_quorum()?;
                 Ok(unavailable(shard, ReplicationError::NoLeader.to_string(), count))
             }
-            answers = proposed => {
+            responses = proposed => {
                 let progress = self.cluster.progress(shard);
                 let response = |answer: Result<_, _>| CommandResponse {
                     progress: answer.is_ok().then_some(progress),
                     ..answer.into()
                 };
-                Ok(answers.into_iter().map(response).collect())
+                Ok(responses.into_iter().map(response).collect())
             }
         }
     }
