@@ -1,4 +1,4 @@
-//! The bucket of a run: object_store's store in memory, behind a network that is slow and fails.
+//! The simulated bucket: object_store's store in memory, behind a network that is slow and fails.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use crate::random::{between, one_in, pause};
 
-/// The text of each error.
+/// The text of every error that the simulated bucket returns.
 pub(crate) const UNREACHABLE: &str = "the bucket is unreachable";
 
 #[derive(Debug, Default)]
@@ -26,8 +26,9 @@ pub(crate) struct SimBucket {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BucketFault {
-    /// The share of requests and of responses that fail.
+    /// The percentage of requests and of responses that fail.
     pub(crate) percent: u64,
+    /// True if only writes fail.
     pub(crate) spares_reads: bool,
 }
 
@@ -47,8 +48,8 @@ impl SimBucket {
         self.objects.delete(object).await.expect("the objects are in memory");
     }
 
-    /// One way of a request. Both ways can fail, so an upload may take effect although its sender
-    /// gets an error.
+    /// Delays one direction of a request, and may fail it. Both directions can fail, so an upload
+    /// may take effect although its sender gets an error.
     async fn travel(&self, access: Access) -> Result<()> {
         pause(1..if one_in(30) { between(2..3_000) } else { 30 }).await;
         self.check(access)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tributary_runtime::Clock;
 
-/// The maximum offset of a clock from the simulated time, apart from its skew.
+/// The maximum offset of a clock from the simulated time in seconds, apart from its skew.
 pub(crate) const LONGEST_STEP_S: u64 = 300;
 
 #[derive(Clone, Debug)]
@@ -15,7 +15,7 @@ pub(crate) struct SteppingClock {
 
 #[derive(Debug)]
 struct Inner {
-    /// The constant skew.
+    /// The constant offset of the clock from the simulated time.
     skew_ms: i64,
     /// The offset of the last jump, in addition to the skew.
     off_ms: i64,

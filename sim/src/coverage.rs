@@ -1,5 +1,5 @@
-//! The rare paths of the product that a run has reached. Each is recognised by the line that it
-//! logs.
+//! The rare paths of the product that a simulation has reached. Each is recognised by the line that
+//! it logs.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -12,7 +12,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
-/// A part of each line.
+/// The rare code paths that simulations should reach, each given by a part of its log message.
 pub const RARE_PATHS: &[&str] = &[
     "the shard was copied",
     "cannot be copied from its leader",
@@ -56,7 +56,7 @@ pub const RARE_PATHS: &[&str] = &[
 /// Prints each rare path when it is first reached. With `RUST_LOG=tributary=debug`, it prints the
 /// log of the nodes too.
 pub(crate) fn install() {
-    // Enabled spans would only slow the run down.
+    // Enabled spans would only slow the simulation down.
     let events = filter_fn(|metadata| {
         metadata.is_event()
             && metadata.target().starts_with("tributary")
@@ -64,7 +64,7 @@ pub(crate) fn install() {
     });
     let reached =
         registry().with(Reached::default().with_filter(events.with_max_level_hint(Level::DEBUG)));
-    // An `EnvFilter` would create hash maps, and so change the random numbers of the run.
+    // An `EnvFilter` would create hash maps, and so change the random numbers of the simulation.
     match std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse::<Targets>().ok()) {
         Some(filter) => reached
             .with(fmt::layer().with_ansi(false).with_timer(fmt::time::uptime()).with_filter(filter))

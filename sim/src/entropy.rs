@@ -1,5 +1,5 @@
 //! Random numbers for `ring`, which asks the kernel by the system call itself. The simulator
-//! replaces only the functions of the C library, and keys would differ from run to run.
+//! replaces only the functions of the C library, and keys would differ between executions.
 
 #![allow(unsafe_code)]
 
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 type SystemCall = unsafe extern "C" fn(i64, i64, i64, i64, i64, i64, i64) -> i64;
 
-/// The address of the C library's own function.
+/// The address of the C library's own `syscall` function. It is zero until the first call.
 static REAL: AtomicUsize = AtomicUsize::new(0);
 
 unsafe extern "C" {
-    /// The simulator's function of this name.
+    /// The simulator's deterministic replacement for the C library's `getrandom`.
     fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> isize;
 }
 

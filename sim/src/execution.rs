@@ -12,23 +12,25 @@ use crate::scripts::Script;
 use crate::trace::Trace;
 use crate::{coverage, entropy, scenario};
 
-/// A run that takes more simulated time than this is stuck.
+/// The limit on the simulated time of a simulation. One that takes longer is stuck.
 const LONGEST: Duration = Duration::from_secs(1200);
 
+/// What to simulate: the random scenario of a plan, a fixed script, or the measurement of a large
+/// cluster.
 pub enum Run {
     Scenario(Box<Plan>),
     Script(&'static Script),
     Scale(Scale),
 }
 
-/// Runs once in this process, and returns whether all invariants have held. Each line of the output
-/// begins with a word that says what it is: `timeline`, `reached`, `scale`, `simulated`, `trace`
-/// or `violated`. `print` adds all events.
-pub fn run(seed: u64, run: Run, print: bool) -> bool {
+/// Executes one simulation in this process, and returns whether all invariants have held. Each line
+/// of the output begins with a word that says what it is: `timeline`, `reached`, `scale`,
+/// `simulated`, `trace` or `violated`. `print` adds all events.
+pub fn run(seed: u64, simulation: Run, print: bool) -> bool {
     entropy::install();
     on_a_fresh_thread(move || {
         let mut world = madsim::runtime::Runtime::with_seed_and_config(seed, Default::default());
-        let extra = match &run {
+        let extra = match &simulation {
             Run::Scenario(plan) if plan.before_midnight_s > 0 => {
                 world.block_on(skip_to_before_midnight(plan.before_midnight_s))
             }
@@ -40,7 +42,7 @@ pub fn run(seed: u64, run: Run, print: bool) -> bool {
             coverage::install();
             let trace = Trace::new(print);
             let began = Instant::now();
-            let verdict = match run {
+            let verdict = match simulation {
                 Run::Scenario(plan) => Box::pin(scenario::run(*plan, trace.clone())).await,
                 Run::Scale(scale) => Box::pin(scale.measure(trace.clone())).await,
                 Run::Script(script) => Box::pin(script.run(trace.clone())).await,
@@ -59,7 +61,8 @@ pub fn run(seed: u64, run: Run, print: bool) -> bool {
     })
 }
 
-/// Returns the simulated time that has passed.
+/// Sleeps until `seconds` before the next midnight UTC, and returns the simulated time that has
+/// passed.
 async fn skip_to_before_midnight(seconds: u64) -> Duration {
     let skipped_ms = (-now_ms() - seconds as i64 * 1000).rem_euclid(DAY_MS);
     let skipped = Duration::from_millis(skipped_ms as u64);
@@ -67,11 +70,12 @@ async fn skip_to_before_midnight(seconds: u64) -> Duration {
     skipped
 }
 
-/// tokio's `select!` and its channels take their chance from a thread-local generator, seeded by
-/// the keys of the standard library's hash maps and a counter of the process. The simulator gives
-/// those keys to a thread that has made no hash map yet; so the counter must be new too, and no
-/// runtime of tokio may stand around the run: its `yield_now` would wait for that runtime's next
-/// turn.
+/// Calls `work` on a new thread, which makes tokio's random choices follow from the seed.
+///
+/// tokio's `select!` and its channels use a thread-local generator, seeded by the keys of the
+/// standard library's hash maps and a counter of the process. The simulator gives those keys to a
+/// thread that has made no hash map yet. The counter must be new too, and the simulation must not
+/// be inside a tokio runtime: its `yield_now` would wait for that runtime's next turn.
 fn on_a_fresh_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let ended = std::thread::Builder::new().name("world".into()).stack_size(32 << 20).spawn(work);
     let ended = ended.expect("a thread can be had").join();

@@ -1,8 +1,8 @@
-//! One run of a seed, in a process of its own.
+//! One execution of a seed, in a process of its own.
 //!
 //! A process is the only place where nothing is shared: addresses, hash keys and thread locals
-//! differ between two of them. So if one of these leaks into the simulation, two runs of a seed
-//! have different traces.
+//! differ between two of them. So if one of these leaks into the simulation, two executions of a
+//! seed have different traces.
 
 use std::fmt;
 use std::process::Command;
@@ -24,7 +24,8 @@ pub(crate) struct Job {
 pub(crate) struct Outcome {
     pub(crate) job: Job,
     output: String,
-    /// The violated invariant or the word `panic`, a colon, and what was seen.
+    /// Why the execution failed: the violated invariant or the word `panic`, a colon, and what was
+    /// seen. `None` if it passed.
     pub(crate) failure: Option<String>,
 }
 
@@ -39,14 +40,15 @@ impl Job {
 
     pub(crate) fn run_here(&self, print: bool) -> bool {
         println!("seed {}", self.seed);
-        let run = match SCRIPTS.iter().find(|script| Some(script.name) == self.script.as_deref()) {
-            Some(script) => Run::Script(script),
-            None => {
-                println!("plan {:?}", self.plan());
-                Run::Scenario(Box::new(self.plan()))
-            }
-        };
-        tributary_sim::run(self.seed ^ self.variant.reverse_bits(), run, print)
+        let simulation =
+            match SCRIPTS.iter().find(|script| Some(script.name) == self.script.as_deref()) {
+                Some(script) => Run::Script(script),
+                None => {
+                    println!("plan {:?}", self.plan());
+                    Run::Scenario(Box::new(self.plan()))
+                }
+            };
+        tributary_sim::run(self.seed ^ self.variant.reverse_bits(), simulation, print)
     }
 
     pub(crate) fn run(self) -> anyhow::Result<Outcome> {
@@ -62,10 +64,12 @@ impl Job {
         };
         if !ended.status.success() {
             let errors = String::from_utf8_lossy(&ended.stderr);
-            let panic = Vec::from_iter(
-                errors.lines().skip_while(|line| !line.contains("panicked at")).take(2),
-            )
-            .join(" ");
+            let panic = errors
+                .lines()
+                .skip_while(|line| !line.contains("panicked at"))
+                .take(2)
+                .collect::<Vec<_>>()
+                .join(" ");
             let failure = outcome
                 .lines("violated")
                 .next()
@@ -82,14 +86,17 @@ impl fmt::Display for Job {
         write!(f, "--seed {}", self.seed)?;
         let flags = [
             ("variant", (self.variant > 0).then(|| self.variant.to_string())),
-            ("with", self.with.iter().map(name).reduce(|all, next| all + "," + &next)),
-            ("without", self.without.iter().map(name).reduce(|all, next| all + "," + &next)),
+            ("with", self.with.iter().map(name).reduce(|list, next| list + "," + &next)),
+            ("without", self.without.iter().map(name).reduce(|list, next| list + "," + &next)),
             ("script", self.script.clone()),
             ("bug", self.bug.as_ref().map(name)),
         ];
-        flags.iter().try_for_each(|(flag, value)| {
-            value.iter().try_for_each(|value| write!(f, " --{flag} {value}"))
-        })
+        for (flag, value) in flags {
+            if let Some(value) = value {
+                write!(f, " --{flag} {value}")?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -1,5 +1,5 @@
-//! The plan that a seed determines before the run: the size of the cluster and of its buffers, and
-//! which faults happen how often.
+//! The plan that a seed determines before the simulation: the size of the cluster and of its
+//! buffers, and which faults happen how often.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -92,12 +92,13 @@ pub struct Plan {
     /// The time between two uploads of the log. With zero, there is no backup unless a fault needs
     /// one.
     pub(crate) backup_every_s: u64,
-    /// The run begins so long before midnight UTC. With zero, it begins at a random time.
+    /// How many seconds before midnight UTC the simulation begins. With zero, it begins at a random
+    /// time.
     pub(crate) before_midnight_s: u64,
     /// Whether each aggregation counts as heavy, so that the cores share it.
     pub(crate) shares_queries: bool,
     pub(crate) copy_bytes_per_second: u64,
-    /// Without a policy, nothing expires.
+    /// The retention policy of the cluster. With `None`, nothing expires.
     pub(crate) retention: Option<RetentionPolicy>,
     /// The rule file of the built-in alerts, unless the fault `Rules` brings its own.
     pub(crate) builtin_alerts: Option<&'static str>,
@@ -108,7 +109,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The plan has a generator of its own, so switching one fault off changes nothing else in it.
+    /// Draws the random plan of a seed. The plan has a generator of its own, so switching one fault
+    /// off changes nothing else in it.
     pub fn draw(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let mut pick = |choices: &[u64]| choices[random.gen_range(0..choices.len())];
@@ -123,7 +125,7 @@ impl Plan {
                 Fault::Disasters | Fault::ShardLosses => pick(&[0, 3, 3]),
                 _ => pick(&[0, 1, 2, 3]),
             };
-            (draw < share).then(|| (*fault, pick(&[1, 2, 4])))
+            if draw < share { Some((*fault, pick(&[1, 2, 4]))) } else { None }
         });
         Plan {
             faults: faults.collect(),
@@ -145,7 +147,7 @@ impl Plan {
         }
     }
 
-    /// Three cores without faults, for the scripts.
+    /// The plan that scripts start from: three cores without faults.
     pub(crate) fn calm() -> Self {
         Plan {
             faults: BTreeMap::new(),
@@ -174,9 +176,9 @@ impl Plan {
     /// Makes the plan consistent, once its faults are chosen.
     #[must_use]
     pub fn reconciled(mut self) -> Self {
-        let of_backup =
+        let backup_faults =
             [Fault::BucketOutages, Fault::ShardLosses, Fault::Disasters, Fault::ObjectLosses];
-        if self.backup_every_s == 0 && of_backup.iter().any(|fault| self.has(*fault)) {
+        if self.backup_every_s == 0 && backup_faults.iter().any(|fault| self.has(*fault)) {
             self.backup_every_s = 10;
         }
         if self.has(Fault::ObjectLosses) {

@@ -12,14 +12,14 @@ use tributary_sim::{InjectedBug, RARE_PATHS, SCRIPTS};
 use crate::arguments::Arguments;
 use crate::job::{Job, Outcome};
 
-/// One in this number of seeds runs twice, to check that it is deterministic.
+/// One in this number of seeds is executed twice, to check that it is deterministic.
 const REPEAT_EVERY: usize = 50;
-/// Without one fault, all others come at different times. So shrinking tries this many variants
-/// before it keeps the fault.
+/// The number of variants of a seed that shrinking tries without a fault before it keeps that
+/// fault. One is not enough, since without the fault all others come at different times.
 const VARIANTS: u64 = 4;
 const TIMELINE_LINES: usize = 25;
-/// A run of this many seeds fails unless it reaches half of the rare paths, since a run without
-/// faults would prove nothing.
+/// From this number of seeds on, the command fails unless they reach half of the rare paths, since
+/// seeds without faults would prove nothing.
 const SEEDS_FOR_COVERAGE: usize = 16;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
@@ -41,8 +41,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
         .flat_map(str::parse::<f64>)
         .sum();
     let reached = report_coverage(&outcomes);
-    let failed =
-        Vec::from_iter(scripts.iter().chain(&outcomes).filter(|outcome| outcome.failure.is_some()));
+    let failed: Vec<_> =
+        scripts.iter().chain(&outcomes).filter(|outcome| outcome.failure.is_some()).collect();
     for Outcome { job, failure, .. } in &failed {
         println!("FAILED {job}: {}", failure.as_deref().unwrap_or_default());
     }
@@ -79,10 +79,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
 
 fn jobs(arguments: &Arguments, start: u64) -> impl Iterator<Item = Job> {
     let began = Instant::now();
-    let goes_on = move |seed: &u64| {
+    let is_within_limit = move |seed: &u64| {
         arguments.seeds.map_or(began.elapsed() < arguments.time.get(), |seeds| seed - start < seeds)
     };
-    (start..).take_while(goes_on).map(|seed| arguments.job(seed))
+    (start..).take_while(is_within_limit).map(|seed| arguments.job(seed))
 }
 
 /// Runs as many jobs at a time as there are processors.
@@ -103,9 +103,9 @@ fn run_all(jobs: impl Iterator<Item = Job> + Send, keeps_going: bool) -> Result<
     };
     let mut outcomes: Vec<_> = thread::scope(|scope| {
         let threads = thread::available_parallelism().map_or(1, usize::from);
-        let workers = Vec::from_iter(
-            (0..threads).map(|_| scope.spawn(|| Vec::from_iter(std::iter::from_fn(run_next)))),
-        );
+        let workers: Vec<_> = (0..threads)
+            .map(|_| scope.spawn(|| std::iter::from_fn(run_next).collect::<Vec<_>>()))
+            .collect();
         workers
             .into_iter()
             .flat_map(|worker| worker.join().expect("it only waits for processes"))
@@ -115,7 +115,8 @@ fn run_all(jobs: impl Iterator<Item = Job> + Send, keeps_going: bool) -> Result<
     Ok(outcomes)
 }
 
-/// Returns the number of rare paths that any seed has reached.
+/// Prints how many seeds have reached each rare path, and returns the number of paths that were
+/// reached at all.
 fn report_coverage(outcomes: &[Outcome]) -> usize {
     println!("Seeds that reached each rare path, by the line that it logs:");
     let mut reached = 0;
@@ -130,7 +131,8 @@ fn report_coverage(outcomes: &[Outcome]) -> usize {
     reached
 }
 
-/// Switches off each fault without which the same invariant is still violated.
+/// Shrinks a failed job, by switching off each fault without which the same invariant is still
+/// violated.
 fn shrink(mut failed: Outcome) -> Result<Outcome> {
     if failed.job.script.is_some() {
         return Ok(failed);
@@ -163,8 +165,9 @@ fn print_failure(failed: &Outcome) {
     println!("To repeat it: make sim ARGS=\"{}\"", failed.job);
 }
 
-/// A panic does not count as catching a bug, since no invariant has seen it. Nor does a seed that
-/// fails without the bug too.
+/// Injects each bug in turn, and returns whether some seed has caught every one. A panic does not
+/// count as catching a bug, since no invariant has seen it. Nor does a seed that fails without the
+/// bug too.
 fn catch_bugs(arguments: &Arguments, start: u64) -> Result<bool> {
     let mut are_all_caught = true;
     'bugs: for bug in InjectedBug::value_variants() {

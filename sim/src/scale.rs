@@ -16,8 +16,9 @@ use crate::traffic::plain_request;
 const WINDOW: Duration = Duration::from_secs(10);
 const WARM_UP_WINDOWS: u32 = 2;
 const MEASURED_WINDOWS: u32 = 2;
-/// With their aggregates, so many label sets give an edge a batch for most of 64 shards.
-const SERVICES_OF_EDGE: usize = 50;
+/// The number of services that send to each edge. With their aggregates, they give an edge a batch
+/// for most of 64 shards.
+const SERVICES_PER_EDGE: usize = 50;
 const JOINS_AT_ONCE: usize = 50;
 
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +39,14 @@ impl Scale {
         cores.settle().await;
         trace.fault("the cores have settled");
         // Edges with even numbers would also forward their spans.
-        let start = |edge| EdgeNode::start(2 * edge + 1, format!("edge-{edge}").leak(), &cores);
-        let edges: Vec<_> =
-            stream::iter(0..self.edges).map(start).buffered(JOINS_AT_ONCE).collect().await;
+        let edges: Vec<_> = stream::iter(0..self.edges)
+            .map(|edge| EdgeNode::start(2 * edge + 1, format!("edge-{edge}").leak(), &cores))
+            .buffered(JOINS_AT_ONCE)
+            .collect()
+            .await;
         send(&edges, WARM_UP_WINDOWS).await;
         trace.fault("the measurement begins");
-        let before = Vec::from_iter(cores.in_use().map(|core| received(&cores, core)));
+        let before: Vec<_> = cores.in_use().map(|core| received(&cores, core)).collect();
         send(&edges, MEASURED_WINDOWS).await;
         let seconds = (MEASURED_WINDOWS * WINDOW).as_secs_f64();
         for (position, name) in MEASURES.iter().enumerate() {
@@ -70,7 +73,8 @@ impl Scale {
 }
 
 async fn send(edges: &[EdgeNode], windows: u32) {
-    let services = Vec::from_iter((0..SERVICES_OF_EDGE).map(|number| format!("service-{number}")));
+    let services: Vec<_> =
+        (0..SERVICES_PER_EDGE).map(|number| format!("service-{number}")).collect();
     for _ in 0..windows {
         let request = plain_request(&services);
         tokio::join!(sleep(WINDOW), join_all(edges.iter().map(|edge| edge.send(request.clone()))));
@@ -83,8 +87,8 @@ fn received(cores: &Cores, core: &CoreNode) -> [u64; MEASURES.len()] {
     [bundles, core.requests(|_| true), traffic.datagrams, traffic.bytes >> 10]
 }
 
-fn print_spread(name: &str, of_cores: impl Iterator<Item = f64>) {
-    let mut values = Vec::from_iter(of_cores);
+fn print_spread(name: &str, per_core: impl Iterator<Item = f64>) {
+    let mut values: Vec<_> = per_core.collect();
     values.sort_by(f64::total_cmp);
     let mean = values.iter().sum::<f64>() / values.len() as f64;
     let highest = values[values.len() - 1];

@@ -1,4 +1,4 @@
-//! The trace of a run's events, which is always hashed, and printed on request.
+//! The trace of a simulation's events, which is always hashed, and printed on request.
 
 use std::fmt::Display;
 use std::sync::Arc;

@@ -8,26 +8,26 @@ use tokio::time::{Instant, sleep, timeout};
 use tributary_edge::TraceResponse;
 use tributary_receivers::IngestError;
 
-use super::{Clients, Habit, MARGIN};
-use crate::cluster::{GRACE, Life};
+use super::{ClientBehavior, Clients, MARGIN};
+use crate::cluster::{GRACE, RunningEdge};
 use crate::invariants::{self, Violation};
-use crate::oracle::{AckedAt, Try};
-use crate::traffic::Sent;
+use crate::oracle::{AckedAt, Attempt, SentRequest};
 
 pub(crate) struct Exporter {
     number: usize,
     /// The number of the request in the oracle.
     request: usize,
-    sent: Sent,
+    sent: SentRequest,
     pub(super) edge: usize,
-    habit: Habit,
-    first: Cell<Option<First>>,
+    behavior: ClientBehavior,
+    first: Cell<Option<FirstAttempt>>,
+    /// True once the request was repeated so late that the edge may have forgotten it.
     is_forgettable: Cell<bool>,
 }
 
 /// The first attempt that reached an edge.
 #[derive(Clone, Copy)]
-struct First {
+struct FirstAttempt {
     at: Instant,
     /// The simulated time at which the process of that edge started.
     life_began_ms: i64,
@@ -37,9 +37,9 @@ impl Exporter {
     pub(super) fn new(
         clients: &Clients,
         number: usize,
-        sent: Sent,
+        sent: SentRequest,
         edge: usize,
-        habit: Habit,
+        behavior: ClientBehavior,
     ) -> Self {
         let region = clients.edges[edge].region;
         let request = clients.oracle.borrow_mut().note(&sent, region, clients.shards);
@@ -48,7 +48,7 @@ impl Exporter {
             request,
             sent,
             edge,
-            habit,
+            behavior,
             first: Default::default(),
             is_forgettable: Default::default(),
         }
@@ -59,7 +59,7 @@ impl Exporter {
     }
 
     pub(crate) fn is_acked(&self, clients: &Clients) -> bool {
-        clients.oracle.borrow().first_answer(self.request).is_some()
+        clients.oracle.borrow().first_response(self.request).is_some()
     }
 
     /// Whether the request was acknowledged so recently that the edge must recognise a retry.
@@ -67,23 +67,26 @@ impl Exporter {
         self.is_acked(clients) && !self.is_forgettable.get() && !self.is_too_old(clients)
     }
 
-    /// Sends the same bytes again, and returns the result after checking it.
+    /// Sends the request again with the same bytes, checks the edge's response, and returns it.
     pub(crate) async fn send_again(
         &self,
         clients: &Clients,
-        life: &Life,
+        life: &RunningEdge,
     ) -> Result<Result<TraceResponse, IngestError>, Violation> {
-        let patience = Habit::default().patience(0);
-        let answered = self.send(clients, life, patience).await?;
-        Ok(answered.unwrap_or(Err(IngestError::Journal("no answer in time".into()))))
+        let patience = ClientBehavior::default().patience(0);
+        let response = self.send(clients, life, patience).await?;
+        Ok(response.unwrap_or(Err(IngestError::Journal("no answer in time".into()))))
     }
 
-    pub(super) async fn send_as_it_does(&self, clients: &Clients) -> Result<(), Violation> {
+    /// Sends the request, and repeats it as this client's [`ClientBehavior`] says.
+    pub(super) async fn run(&self, clients: &Clients) -> Result<(), Violation> {
         if !self.until_acked(clients).await? {
             return Ok(());
         }
-        for _ in 0..self.habit.again {
-            clients.dawdle(Duration::from_millis(thread_rng().gen_range(1..20_000))).await;
+        for _ in 0..self.behavior.again {
+            clients
+                .sleep_unless_calm(Duration::from_millis(thread_rng().gen_range(1..20_000)))
+                .await;
             if self.is_too_old(clients) {
                 break;
             }
@@ -91,7 +94,7 @@ impl Exporter {
                 self.round(clients, &life, 0).await?;
             }
         }
-        if self.habit.forgets {
+        if self.behavior.forgets {
             self.send_beyond_memory(clients).await?;
         }
         Ok(())
@@ -104,16 +107,16 @@ impl Exporter {
                 let at = Instant::now();
                 let life_began_ms = life.began_ms;
                 if self.first.get().is_none() {
-                    self.first.set(Some(First { at, life_began_ms }));
+                    self.first.set(Some(FirstAttempt { at, life_began_ms }));
                 }
                 if self.round(clients, &life, round).await? {
                     return Ok(true);
                 }
-                if self.habit.gives_up {
+                if self.behavior.gives_up {
                     return Ok(false);
                 }
             }
-            sleep(self.habit.backoff(round)).await;
+            sleep(self.behavior.backoff(round)).await;
             if self.is_too_old(clients) {
                 return Ok(false);
             }
@@ -122,9 +125,14 @@ impl Exporter {
     }
 
     /// Sends the request on one connection or on two. Returns whether it was acknowledged.
-    async fn round(&self, clients: &Clients, life: &Life, round: u32) -> Result<bool, Violation> {
-        let first = self.send(clients, life, self.habit.patience(round));
-        if !self.habit.is_double {
+    async fn round(
+        &self,
+        clients: &Clients,
+        life: &RunningEdge,
+        round: u32,
+    ) -> Result<bool, Violation> {
+        let first = self.send(clients, life, self.behavior.patience(round));
+        if !self.behavior.is_double {
             return Ok(matches!(first.await?, Some(Ok(_))));
         }
         let second = async {
@@ -132,46 +140,47 @@ impl Exporter {
             if !behind.is_zero() {
                 sleep(behind).await;
             }
-            self.send(clients, life, self.habit.patience(round)).await
+            self.send(clients, life, self.behavior.patience(round)).await
         };
         let (first, second) = tokio::join!(first, second);
-        Ok([first?, second?].iter().any(|answer| matches!(answer, Some(Ok(_)))))
+        Ok([first?, second?].iter().any(|response| matches!(response, Some(Ok(_)))))
     }
 
     /// Sends the request again when the edge may have forgotten it. Then it may count twice.
     async fn send_beyond_memory(&self, clients: &Clients) -> Result<(), Violation> {
-        if self.sent.possible_answers().len() > 1 {
+        if self.sent.possible_responses().len() > 1 {
             // Borderline spans count by the clock of each attempt, which the oracle cannot predict.
             return Ok(());
         }
         let forgotten_at = Instant::now() + clients.memory + MARGIN;
-        clients.dawdle(clients.memory + MARGIN).await;
+        clients.sleep_unless_calm(clients.memory + MARGIN).await;
         let Some(life) = clients.life(self.edge) else { return Ok(()) };
         if Instant::now() < forgotten_at {
             return Ok(());
         }
         self.is_forgettable.set(true);
         clients.oracle.borrow_mut().sends_beyond_memory(self.request);
-        self.send(clients, &life, self.habit.patience(0)).await?;
+        self.send(clients, &life, self.behavior.patience(0)).await?;
         Ok(())
     }
 
-    /// Makes one attempt. Returns `None` if the client hung up.
+    /// Makes one attempt to send the request. Returns `None` if the client gave up waiting for the
+    /// response.
     async fn send(
         &self,
         clients: &Clients,
-        life: &Life,
+        life: &RunningEdge,
         patience: Duration,
     ) -> Result<Option<Result<TraceResponse, IngestError>>, Violation> {
         let sending =
             clients.oracle.borrow_mut().sends(self.request, clients.is_damaged(self.edge));
         let is_repeat = self.is_acked(clients);
-        let answering = clients.front.send(self.number, &self.sent, life, is_repeat);
-        let answer = timeout(patience, answering).await.ok();
+        let responding = clients.proxy.send(self.number, &self.sent, life, is_repeat);
+        let response = timeout(patience, responding).await.ok();
         let region = clients.edges[self.edge].region;
-        clients.trace.event(format_args!("request {} to {region}: {answer:?}", self.number));
-        match &answer {
-            Some(Ok(answer)) => self.acked(clients, life, sending, *answer)?,
+        clients.trace.event(format_args!("request {} to {region}: {response:?}", self.number));
+        match &response {
+            Some(Ok(response)) => self.acked(clients, life, sending, *response)?,
             Some(Err(IngestError::Overload { .. } | IngestError::Queue(_))) => {
                 clients.oracle.borrow_mut().turned_away(sending);
             }
@@ -182,22 +191,22 @@ impl Exporter {
             Some(Err(IngestError::Stopping)) | None => {}
             Some(Err(refusal)) => invariants::refused_retryably(self.number, refusal)?,
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn acked(
         &self,
         clients: &Clients,
-        life: &Life,
-        sending: Try,
-        answer: TraceResponse,
+        life: &RunningEdge,
+        sending: Attempt,
+        response: TraceResponse,
     ) -> Result<(), Violation> {
-        let first = clients.oracle.borrow().first_answer(self.request);
-        let possible = self.sent.possible_answers();
+        let first = clients.oracle.borrow().first_response(self.request);
+        let possible = self.sent.possible_responses();
         // The edge treats a request as new if its record in the journal was lost.
         let known =
             if self.is_forgettable.get() || clients.is_damaged(self.edge) { None } else { first };
-        invariants::same_answer_again(self.number, &possible, known, answer)?;
+        invariants::same_answer_again(self.number, &possible, known, response)?;
         let edge = &clients.edges[self.edge];
         let began_ms = self.first.get().map_or(life.began_ms, |first| first.life_began_ms);
         let at = AckedAt {
@@ -206,11 +215,11 @@ impl Exporter {
             grace_ms: GRACE.as_millis() as i64,
             known: &clients.observed.known(life.producer),
         };
-        clients.oracle.borrow_mut().acked(sending, answer, &at);
+        clients.oracle.borrow_mut().acked(sending, response, &at);
         Ok(())
     }
 
-    /// Whether the edge may soon begin to forget the request.
+    /// Whether the request was first sent so long ago that the edge may soon forget it.
     fn is_too_old(&self, clients: &Clients) -> bool {
         let first = self.first.get();
         first.is_some_and(|first| first.at.elapsed() + MARGIN >= clients.memory)

@@ -2,7 +2,7 @@
 //! until they are acknowledged.
 //!
 //! ```text
-//! exporter ─ bytes ─▶ front ─▶ edge's handle        hangs up early, sends on two connections at once,
+//! exporter ─ bytes ─▶ proxy ─▶ edge's handle        hangs up early, sends on two connections at once,
 //!     ▲ again, after backoff, through restarts      sends again what was acked, or gives up
 //! oracle: what was sent, how often, and with which response
 //! ```
@@ -16,21 +16,21 @@ use madsim::task::{JoinHandle, spawn_local};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+mod behavior;
 mod exporter;
-mod front;
-mod habit;
 mod metrics;
+mod proxy;
 
-pub(crate) use habit::Habit;
+pub(crate) use behavior::ClientBehavior;
 
-use crate::cluster::{EdgeNode, Life};
+use crate::cluster::{EdgeNode, RunningEdge};
 use crate::invariants::{Observed, Violation};
 use crate::oracle::{MetricsOracle, Oracle};
 use crate::plan::Plan;
 use crate::trace::Trace;
 use crate::traffic;
 use exporter::Exporter;
-use front::Front;
+use proxy::EdgeProxy;
 
 /// The safety margin between the last retry of a request and the time at which the edge may forget
 /// it.
@@ -42,9 +42,9 @@ pub(crate) struct Clients {
     pub(crate) edges: [EdgeNode; 2],
     pub(crate) oracle: RefCell<Oracle>,
     pub(crate) metrics_oracle: RefCell<MetricsOracle>,
-    front: Front,
+    proxy: EdgeProxy,
     shards: u16,
-    /// The time for which an edge remembers its responses.
+    /// The deduplication window: how long an edge remembers its responses.
     memory: Duration,
     requests: Cell<usize>,
     /// The exporters of all requests so far.
@@ -63,7 +63,7 @@ impl Clients {
             edges,
             oracle: RefCell::default(),
             metrics_oracle: RefCell::default(),
-            front: Front::new(plan.bug),
+            proxy: EdgeProxy::new(plan.bug),
             shards: plan.shards,
             memory: plan.dedup_window,
             requests: Cell::new(0),
@@ -75,27 +75,28 @@ impl Clients {
     }
 
     /// Keeps sending new requests to both edges, mostly one at a time and sometimes many at once.
-    pub(crate) async fn send_on_and_on(self: Rc<Self>) {
+    pub(crate) async fn keep_sending(self: Rc<Self>) {
         loop {
             sleep(Duration::from_millis(thread_rng().gen_range(1..1_400))).await;
             let many =
                 if thread_rng().gen_ratio(1, 20) { thread_rng().gen_range(2..12) } else { 1 };
             for _ in 0..many {
                 let edge = thread_rng().gen_range(0..2);
-                self.start(edge, Habit::random());
+                self.start(edge, ClientBehavior::random());
             }
         }
     }
 
     /// Sends one more request to an edge.
-    pub(crate) fn start(self: &Rc<Self>, edge: usize, habit: Habit) -> Rc<Exporter> {
+    pub(crate) fn start(self: &Rc<Self>, edge: usize, behavior: ClientBehavior) -> Rc<Exporter> {
         let number = self.requests.get();
         self.requests.set(number + 1);
-        let exporter = Rc::new(Exporter::new(self, number, traffic::request(number), edge, habit));
+        let exporter =
+            Rc::new(Exporter::new(self, number, traffic::request(number), edge, behavior));
         self.exporters.borrow_mut().push(Rc::clone(&exporter));
         let clients = Rc::clone(self);
         let running = Rc::clone(&exporter);
-        self.spawn(async move { running.send_as_it_does(&clients).await });
+        self.spawn(async move { running.run(&clients).await });
         exporter
     }
 
@@ -111,7 +112,8 @@ impl Clients {
         }));
     }
 
-    /// Makes clients retry without backoff from now on.
+    /// Makes clients stop pausing between the repeats of an acknowledged request, since the faults
+    /// have ended.
     pub(crate) fn calm_down(&self) {
         self.is_calm.send_replace(true);
     }
@@ -120,18 +122,20 @@ impl Clients {
     /// at the timeout.
     pub(crate) async fn are_done(&self, within: Duration) -> Result<(), usize> {
         let running = self.running.take();
-        let all = async {
+        let all_finished = async {
             for exporter in running {
                 exporter.await.expect("no client panics");
             }
         };
-        timeout(within, all).await.map_err(|_| self.unfinished.get())
+        timeout(within, all_finished).await.map_err(|_| self.unfinished.get())
     }
 
     /// The requests that an edge has acknowledged and must still remember.
     pub(crate) fn remembered_by(&self, edge: usize) -> Vec<Rc<Exporter>> {
         let exporters = self.exporters.borrow();
-        let remembered = exporters.iter().filter(|one| one.edge == edge && one.is_remembered(self));
+        let remembered = exporters
+            .iter()
+            .filter(|exporter| exporter.edge == edge && exporter.is_remembered(self));
         remembered.map(Rc::clone).collect()
     }
 
@@ -140,12 +144,12 @@ impl Clients {
         self.observed.destructive_faults().damaged_edges.contains(self.edges[edge].region)
     }
 
-    pub(crate) fn life(&self, edge: usize) -> Option<Life> {
+    pub(crate) fn life(&self, edge: usize) -> Option<RunningEdge> {
         self.edges[edge].machine.life()
     }
 
     /// Sleeps, but wakes up early when the faults have ended.
-    async fn dawdle(&self, pause: Duration) {
+    async fn sleep_unless_calm(&self, pause: Duration) {
         let mut calm = self.is_calm.subscribe();
         let _ = timeout(pause, calm.wait_for(|is_calm| *is_calm)).await;
     }

@@ -96,13 +96,13 @@ impl AdminPorts {
             if !network.delivers(self.caller, core.ip) {
                 continue;
             }
-            let answer =
+            let response =
                 timeout(RESPONSE_TIMEOUT, core.call(|core| call(core, request.clone()))).await;
-            let Ok(Some(answer)) = answer else { continue };
+            let Ok(Some(response)) = response else { continue };
             if !network.delivers(core.ip, self.caller) {
                 continue;
             }
-            match answer {
+            match response {
                 Ok(credentials) => return Ok(credentials),
                 Err(error) if error.is_denial() => {
                     return Err(CallError::Refused(error.to_string()));

@@ -35,8 +35,9 @@ pub(crate) struct CoreSetup {
     surroundings: Arc<Surroundings>,
     pub(crate) config: Mutex<CoreConfig>,
     pub(crate) clock: SteppingClock,
-    /// Signals that the core has granted a vote, and that it has acknowledged entries.
+    /// Signals that the core has granted a vote.
     pub(crate) voted: Arc<Notify>,
+    /// Signals that the core has acknowledged Raft entries.
     pub(crate) appended: Arc<Notify>,
 }
 
@@ -44,11 +45,11 @@ pub(crate) struct CoreSetup {
 pub(crate) struct CoreConfig {
     /// Whether the machine is meant to run a core. Otherwise it is a spare.
     pub(crate) is_in_use: bool,
-    /// Without a token, a new core bootstraps a cluster.
+    /// The token with which a new core joins. Without a token, it bootstraps a cluster.
     pub(crate) token: Option<JoinToken>,
-    /// Whether that cluster is the one in the bucket.
+    /// True if a core that bootstraps a cluster restores it from the backup in the bucket.
     pub(crate) restores: bool,
-    /// Whether the old cores may still run meanwhile.
+    /// True if the restore takes the backup over from old cores that may still run.
     pub(crate) takes_over: bool,
     pub(crate) address: SocketAddr,
     pub(crate) peers: Vec<String>,
@@ -93,12 +94,13 @@ impl CoreNode {
         self.setup.config.lock().is_in_use
     }
 
-    /// The parts of a core that has to be running.
+    /// Returns the handle of the running core. Panics if the core is down.
     pub(crate) fn handle(&self) -> CoreHandle {
         self.machine.life().expect("the core runs")
     }
 
-    /// The number of requests of some kinds that the running process has received.
+    /// The number of link requests that the running core has received, of the kinds that
+    /// `is_counted` selects.
     pub(crate) fn requests(&self, is_counted: impl Fn(&str) -> bool) -> u64 {
         let metrics = self.handle().cluster.collect_replication();
         let counted = metrics.iter().filter(|metric| {

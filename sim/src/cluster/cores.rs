@@ -65,7 +65,7 @@ impl Cores {
             .await
     }
 
-    /// Creates a token, however long that takes.
+    /// Creates a join token, retrying until a core succeeds.
     pub(crate) async fn create_token(&self, token: TokenInfo) -> JoinToken {
         loop {
             let secret = new_secret();
@@ -120,11 +120,13 @@ impl Cores {
         }
     }
 
-    /// Lists the present addresses in the configuration of all cores.
+    /// Sets the peers in every core's configuration to the current addresses of the cores in use.
     pub(crate) fn update_peers(&self) {
-        let addresses =
-            Vec::from_iter(self.in_use().map(|core| core.setup.config.lock().address.to_string()));
-        self.machines().for_each(|core| core.setup.config.lock().peers.clone_from(&addresses));
+        let addresses: Vec<_> =
+            self.in_use().map(|core| core.setup.config.lock().address.to_string()).collect();
+        for core in self.machines() {
+            core.setup.config.lock().peers.clone_from(&addresses);
+        }
     }
 
     pub(crate) async fn status(&self) -> Option<StatusResponse> {
@@ -143,7 +145,10 @@ impl Cores {
         self.await_status(|status| {
             self.switch_off_locked_out_cores();
             status.is_settled()
-                && BTreeSet::from_iter(self.in_use().map(|core| &core.machine.name))
+                && self
+                    .in_use()
+                    .map(|core| &core.machine.name)
+                    .collect::<BTreeSet<_>>()
                     .into_iter()
                     .eq(status.cores.iter().map(|core| &core.name))
                 && self
@@ -157,11 +162,12 @@ impl Cores {
         .await;
     }
 
-    /// A core that was replaced while it was down normally learns that from the others, and ends.
-    /// After the withdrawal of its CA it can talk to none of them, so its operator has to stop it.
+    /// Switches off each core that was replaced while it was down, and whose CA has since been
+    /// withdrawn. A replaced core normally learns that from the others, and exits. Without a
+    /// trusted CA it can talk to none of them, so its operator has to stop it.
     fn switch_off_locked_out_cores(&self) {
-        let running = self.in_use().filter_map(|core| Some((core, core.machine.life()?)));
-        let running = Vec::from_iter(running);
+        let running: Vec<_> =
+            self.in_use().filter_map(|core| Some((core, core.machine.life()?))).collect();
         for (core, own) in &running {
             let Ok(identity) = own.control.ca.identity() else { continue };
             let is_locked_out = running.iter().any(|(_, other)| {

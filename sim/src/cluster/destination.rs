@@ -13,8 +13,8 @@ use tributary_model::Tenant;
 
 use crate::random::{one_in, pause};
 
-/// The blocks of a request's resources, each with its tenant. Joining and splitting leave these as
-/// they are.
+/// The encoded `ResourceSpans` blocks of requests, each with its tenant. A block stays the same
+/// when the forwarder joins or splits requests.
 type Blocks = BTreeSet<(Tenant, Vec<u8>)>;
 
 #[derive(Default)]

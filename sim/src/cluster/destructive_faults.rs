@@ -1,5 +1,5 @@
-//! The faults of a run that can destroy acknowledged data. Until one has happened, all data has to
-//! be there.
+//! Records the injected faults that can destroy acknowledged data. Until one has happened, all data
+//! has to be there.
 
 use std::collections::BTreeSet;
 

@@ -41,30 +41,33 @@ use crate::oracle::{FUTURE_S, LATENESS_S};
 use crate::random::{between, one_of, pause};
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
-/// The limit is small, so that a stalled disk causes rejected requests.
+/// The size of an edge's request queue. It is small, so that a stalled disk causes rejected
+/// requests.
 const QUEUE_BYTES: usize = 32 << 10;
-/// The limit is small, so that the segments of the forwarding queue are rolled and trimmed in every
-/// run.
+/// The limit of the forwarding and sampling queues on disk. It is small, so that their segments are
+/// rolled and trimmed in every simulation.
 const QUEUE_LIMIT_BYTES: u64 = 256 << 10;
-/// The idle time is short, so that groups are retired while requests name them.
+/// How long a group may be idle before the edge retires it. It is short, so that groups are retired
+/// while requests name them.
 const GROUP_IDLE: Duration = Duration::from_secs(30);
 /// The time for which an edge waits for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct EdgeNode {
-    pub(crate) machine: Arc<Machine<Life>>,
+    pub(crate) machine: Arc<Machine<RunningEdge>>,
     pub(crate) region: &'static str,
     pub(crate) clock: SteppingClock,
     pub(crate) destination: Arc<SimDestination>,
     pub(crate) site: Arc<Site>,
 }
 
-/// The handles that clients use during one run of an edge's process.
+/// The handles that clients use while one process of an edge is running.
 #[derive(Clone)]
-pub(crate) struct Life {
+pub(crate) struct RunningEdge {
     pub(crate) handle: EdgeHandle,
     pub(crate) remote_write: Arc<RemoteWrite>,
-    /// Every second edge forwards its requests.
+    /// The edge's forwarding and the server that it sends to. Only edges with even numbers forward
+    /// their requests.
     pub(crate) forwarding: Option<(ForwardingConsumer, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
     pub(crate) copy: watch::Receiver<CopyStatus>,
@@ -74,7 +77,7 @@ pub(crate) struct Life {
     pub(crate) began_ms: i64,
 }
 
-/// The setup for each start of an edge.
+/// The setup that all processes of one edge share.
 #[derive(Clone)]
 struct EdgeSetup {
     surroundings: Arc<Surroundings>,
@@ -100,14 +103,14 @@ impl EdgeNode {
         let surroundings = cores.surroundings.clone();
         let disk = SimDisk::new(surroundings.plan.bug);
         let destination = Arc::<SimDestination>::default();
-        let used = number.is_multiple_of(2).then(|| destination.clone());
+        let forwards = number.is_multiple_of(2);
         let site = Site::new(clock.clone());
         let setup = EdgeSetup {
             surroundings,
             token,
             clock: clock.clone(),
             region,
-            destination: used,
+            destination: forwards.then(|| destination.clone()),
             site: site.clone(),
         };
         let [high, low] = number.to_be_bytes();
@@ -144,13 +147,13 @@ impl EdgeNode {
 impl EdgeSetup {
     async fn run(
         self,
-        machine: Arc<Machine<Life>>,
+        machine: Arc<Machine<RunningEdge>>,
         disk: SimDisk,
         shutdown: Shutdown,
     ) -> anyhow::Result<()> {
         let Surroundings { network, observed, .. } = &*self.surroundings;
         let _lock = DataDir::take(&disk).await?;
-        disk.lie_at_start().await?;
+        disk.inject_loss_at_start().await?;
         let admin = AdminPorts { surroundings: self.surroundings.clone(), caller: machine.ip };
         let identity =
             admin.identity(Role::Edge, self.region, Some(self.token.clone()), None, &disk).await?;
@@ -217,7 +220,7 @@ impl EdgeSetup {
             };
             tokio::spawn(copy.run(shutdown.clone()));
         }
-        *machine.life.lock() = Some(Life {
+        *machine.life.lock() = Some(RunningEdge {
             handle: handle.clone(),
             remote_write,
             forwarding,
@@ -246,9 +249,10 @@ impl EdgeSetup {
         Ok(())
     }
 
-    /// As in the binary, each edge prefers the cores in an order of its own.
+    /// Returns the link addresses of the cores. As in the binary, each edge prefers the cores in an
+    /// order of its own.
     fn link_addresses(&self, cores: &[CoreAddress]) -> Addresses {
-        let mut addresses = Vec::from_iter(cores.iter().map(|core| core.link.clone()));
+        let mut addresses: Vec<_> = cores.iter().map(|core| core.link.clone()).collect();
         addresses.sort_by_key(|address| xxh3_64((address.clone() + self.region).as_bytes()));
         // A simulated core takes TCP connections on any port.
         Addresses { quic: addresses.clone(), tcp: addresses }
@@ -287,7 +291,7 @@ impl EdgeSetup {
             config,
             grace: GRACE,
             segment_bytes: invariants::SEGMENT_BYTES,
-            // The smaller reserve is used up in some runs.
+            // The smaller reserve is used up in some simulations.
             reserve_bytes: one_of([2 << 10, 64 << 10]),
             queue_bytes: QUEUE_BYTES,
             group_idle: GROUP_IDLE,

@@ -14,13 +14,13 @@ use crate::random::{between, one_of, pause};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LastingFault {
-    /// Some of the core's links lose this many datagrams in a hundred.
+    /// Some of the core's links lose `percent` of their datagrams.
     Loss {
         links: Links,
         direction: Direction,
         percent: u64,
     },
-    /// Each sync takes up to this long.
+    /// Each sync of the core's disk takes up to `longest_ms`.
     SlowDisk {
         longest_ms: u64,
     },
@@ -78,8 +78,8 @@ impl LastingFault {
         cores.surroundings.trace.fault(format_args!("{} has for good: {self:?}", machine.name));
         match self {
             LastingFault::Loss { links, direction, percent } => {
-                let all = cores.in_use().map(|core| core.machine.ip);
-                let mut others = Vec::from_iter(all.filter(|ip| *ip != machine.ip));
+                let addresses = cores.in_use().map(|core| core.machine.ip);
+                let mut others: Vec<_> = addresses.filter(|ip| *ip != machine.ip).collect();
                 match links {
                     Links::ToOneCore => others = vec![one_of(others)],
                     Links::ToAllCores => {}

@@ -27,7 +27,7 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 pub(crate) enum Outage {
     /// The power fails at a step of the node's disk.
     Power(Step),
-    /// The process is killed at such a step, and the machine's page cache survives.
+    /// The process is killed at a step of the node's disk, and the machine's page cache survives.
     Process(Step),
     /// The process shuts down gracefully.
     Stop,
@@ -41,7 +41,7 @@ pub(crate) enum Exit {
     Failed(String),
 }
 
-/// The operator has dealt with the error by which a process has ended, and starts it again.
+/// The error with which a process ends if the operator has fixed its problem, and starts it again.
 #[derive(Debug, thiserror::Error)]
 #[error("the operator starts the node again")]
 pub(super) struct StartedAgain;
@@ -52,10 +52,11 @@ pub(crate) struct Machine<L> {
     pub(crate) ip: IpAddr,
     pub(crate) node: NodeId,
     pub(crate) disk: SimDisk,
-    /// Held by the fault that takes the machine down or pauses it.
+    /// A lock that is held by the fault that takes the machine down or pauses it.
     pub(crate) reserved: tokio::sync::Mutex<()>,
+    /// The handles of the running process. `None` until it has started, and after it has ended.
     pub(crate) life: Mutex<Option<L>>,
-    /// `None` while a process runs. Otherwise it has the time at which the last one has ended.
+    /// How and when the last process has ended. `None` while a process runs.
     exit: watch::Sender<Option<(Exit, Instant)>>,
     stop: watch::Sender<bool>,
     program: Program<L>,
@@ -100,7 +101,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
         })
     }
 
-    /// `None` unless the process has started and still runs.
+    /// Returns the handles of the process, or `None` unless it has started and still runs.
     pub(crate) fn life(&self) -> Option<L> {
         self.life.lock().clone()
     }

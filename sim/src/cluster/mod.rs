@@ -16,7 +16,7 @@ mod surroundings;
 pub(crate) use cores::{Cores, named_token};
 pub(crate) use destination::SimDestination;
 pub(crate) use destructive_faults::DestructiveFaults;
-pub(crate) use edge::{EdgeNode, GRACE, Life};
+pub(crate) use edge::{EdgeNode, GRACE, RunningEdge};
 pub(crate) use lasting_fault::{Direction, LastingFault, Links};
 pub(crate) use machine::{Exit, Machine, Outage};
 pub(crate) use observed_service::STOLEN_EDGE;

@@ -24,10 +24,10 @@ use super::surroundings::Surroundings;
 use crate::bug::InjectedBug;
 use crate::invariants::Exchange;
 
-/// The name of an edge that keeps no protocol, so that its requests are not checked.
+/// The name of the edge that deliberately violates the protocol. Its requests are not checked.
 pub(crate) const STOLEN_EDGE: &str = "stolen";
 
-/// The service of production, behind a front that sees all responses.
+/// A wrapper around a core's real link service, which records and checks all responses.
 pub(super) struct ObservedService {
     pub(super) core: Arc<dyn LinkService>,
     pub(super) machine: Arc<Machine<CoreHandle>>,
@@ -66,8 +66,9 @@ impl LinkService for ObservedService {
 }
 
 impl ObservedService {
-    /// Asks the core for its votes and last entries each second. The first time is right after its
-    /// start, since a leader soon repairs what a restart has lost.
+    /// Spawns a task that asks the core for its votes and last entries each second, and returns the
+    /// service. The first probe is right after the core's start, since a leader soon repairs what a
+    /// restart has lost.
     pub(super) fn start(self) -> Arc<dyn LinkService> {
         let service = Arc::new(self);
         let probed = service.clone();
@@ -101,7 +102,7 @@ impl ObservedService {
             .map_err(|violation| observed.report(violation));
         let answer = self.core.answer(peer, request.clone(), bulk).await;
         if let Err(violation) =
-            observed.raft.on_answer(id, before.unwrap_or_default(), &request, &answer)
+            observed.raft.on_response(id, before.unwrap_or_default(), &request, &answer)
         {
             observed.report(violation);
         }

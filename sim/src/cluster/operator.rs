@@ -38,7 +38,8 @@ impl Cores {
         .await;
     }
 
-    /// Returns the problems that a verification finds. The cores then upload new tables.
+    /// Verifies the backup, and returns the problems that were found. The cores then upload new
+    /// tables.
     pub(crate) async fn verify_backup(&self) -> Vec<String> {
         let round = self.retry(|core| async move { core.backups.verify().await }).await;
         let is_over = |backup: &BackupStatus| {
@@ -56,11 +57,11 @@ impl Cores {
 
     /// Makes a cluster of the cores that are in use, and waits until it has its new generation.
     pub(crate) async fn force_new_cluster(&self) {
-        let survivors = Vec::from_iter(self.in_use().map(|core| core.machine.name.clone()));
+        let survivors: Vec<_> = self.in_use().map(|core| core.machine.name.clone()).collect();
         self.retry(|core| {
             let members = core.cluster.membership();
             let names = members.cores.values().map(|member| member.name.clone());
-            let lost = Vec::from_iter(names.filter(|name| !survivors.contains(name)));
+            let lost: Vec<_> = names.filter(|name| !survivors.contains(name)).collect();
             async move {
                 if lost.is_empty() { Ok(()) } else { Err(core.force_new_cluster(&lost).await) }
             }
@@ -68,16 +69,16 @@ impl Cores {
         .await;
     }
 
-    /// Returns all losses, once every core knows that they are acknowledged.
+    /// Acknowledges all data losses, waits until every core knows that, and returns all losses.
     pub(crate) async fn acknowledge_losses(&self) -> Vec<DataLoss> {
         let latest = self.retry(|core| async move { core.cluster.latest_metadata().await }).await;
         for &DataLoss { id, .. } in latest.losses.unacknowledged() {
             self.retry(|core| async move { core.control.repairs.acknowledge_loss(id).await }).await;
         }
-        let warns = |core: &CoreNode| {
+        let has_open_losses = |core: &CoreNode| {
             core.handle().cluster.metadata().losses.unacknowledged().next().is_some()
         };
-        while self.in_use().any(warns) {
+        while self.in_use().any(has_open_losses) {
             sleep(RETRY_BACKOFF).await;
         }
         latest.losses.all().to_vec()

@@ -7,18 +7,22 @@ use tributary_core::{CopyHost, CopySpace, Environment, Options};
 
 use crate::clock::SteppingClock;
 use crate::disk::SimDisk;
-use crate::invariants::Delivered;
+use crate::invariants::SimAlertmanager;
 
 pub(crate) struct Site {
-    /// The folder is a disk of its own, so that it can fail alone.
+    /// The data folder of the local copy. It is a disk of its own, so that it can fail alone.
     pub(crate) folder: SimDisk,
-    pub(crate) alertmanager: Delivered,
+    pub(crate) alertmanager: SimAlertmanager,
     clock: SteppingClock,
 }
 
 impl Site {
     pub(super) fn new(clock: SteppingClock) -> Arc<Self> {
-        Arc::new(Site { folder: SimDisk::new(None), alertmanager: Delivered::default(), clock })
+        Arc::new(Site {
+            folder: SimDisk::new(None),
+            alertmanager: SimAlertmanager::default(),
+            clock,
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The environment that all nodes of a run share.
+//! The environment that all nodes of a simulation share.
 
 use std::sync::Arc;
 
@@ -43,8 +43,10 @@ impl Surroundings {
 
     /// The bucket as a core uses it, if the plan has a backup.
     pub(crate) fn backup(&self) -> Option<Bucket> {
-        let key = || EncryptionKeys::new(&"key-".repeat(8)).expect("it is long enough");
-        (self.plan.backup_every_s > 0)
-            .then(|| Bucket::new("memory://".into(), self.bucket.clone(), key()))
+        if self.plan.backup_every_s == 0 {
+            return None;
+        }
+        let keys = EncryptionKeys::new(&"key-".repeat(8)).expect("it is long enough");
+        Some(Bucket::new("memory://".into(), self.bucket.clone(), keys))
     }
 }

@@ -12,7 +12,8 @@ pub(super) struct SimColumnFamilies {
     memory: Arc<dyn ColumnFamilies>,
     disk: SimDisk,
     dir: String,
-    /// The family that holds what was counted, apart from the data.
+    /// The column family `commit`, if there is one. It records which batches were counted,
+    /// separately from their data.
     watermarks: Option<ColumnFamilyId>,
 }
 
@@ -53,7 +54,7 @@ impl ColumnFamilies for SimColumnFamilies {
     }
 
     async fn flush(&self) -> Result<()> {
-        self.disk.spin().await;
+        self.disk.wait_for_sync().await;
         self.disk.trap.around("a flush", &self.dir, self.memory.flush()).await
     }
 
@@ -62,7 +63,7 @@ impl ColumnFamilies for SimColumnFamilies {
     }
 
     async fn export(&self, dir: &str) -> Result<()> {
-        self.disk.spin().await;
+        self.disk.wait_for_sync().await;
         self.memory.export(dir).await
     }
 }

@@ -35,7 +35,7 @@ impl File for SimFile {
     }
 
     async fn sync(&self) -> Result<()> {
-        self.disk.spin().await;
+        self.disk.wait_for_sync().await;
         let sync = async { if self.skips_sync { Ok(()) } else { self.memory.sync().await } };
         self.disk.trap.around("a sync", &self.path, sync).await
     }

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use tributary_disk::memory::MemoryDisk;
 use tributary_disk::{ColumnFamilies, Disk, File, Files, Lock, Result};
 
+mod damage;
 mod families;
 mod file;
-mod harm;
 mod trap;
 mod trouble;
 
@@ -27,6 +27,7 @@ use crate::bug::InjectedBug;
 
 /// The folder of an edge's journal.
 pub(crate) const JOURNAL: &str = "edge/journal";
+
 #[derive(Clone)]
 pub(crate) struct SimDisk {
     pub(crate) memory: MemoryDisk,
@@ -70,7 +71,8 @@ impl SimDisk {
         trouble.begin(&self.memory);
     }
 
-    /// Excuses the failures of the node that [`Trap::fail`] causes, until the trouble ends.
+    /// Marks the disk as faulty until `end_trouble`, which excuses the node's failures that
+    /// [`Trap::fail`] causes.
     pub(crate) fn begin_aimed_errors(&self) {
         self.set_health(Health::Troubled);
     }
@@ -90,7 +92,7 @@ impl SimDisk {
     }
 
     /// Removes what an injected bug loses at each start of the node.
-    pub(crate) async fn lie_at_start(&self) -> Result<()> {
+    pub(crate) async fn inject_loss_at_start(&self) -> Result<()> {
         if self.bug == Some(InjectedBug::FingerprintsForgotten) {
             self.memory.remove_dir(FINGERPRINTS).await?;
         }
@@ -101,12 +103,12 @@ impl SimDisk {
         *self.health.lock() = health;
     }
 
-    /// Whether a file's sync does nothing.
+    /// Whether an injected bug makes the syncs of this file do nothing.
     fn skips_sync(&self, path: &str) -> bool {
-        self.bug == Some(InjectedBug::AckBeforeSync) || self.carries_nothing(path)
+        self.bug == Some(InjectedBug::AckBeforeSync) || self.skips_fingerprint_sync(path)
     }
 
-    fn carries_nothing(&self, path: &str) -> bool {
+    fn skips_fingerprint_sync(&self, path: &str) -> bool {
         self.bug == Some(InjectedBug::TrimBeforeCarry) && path.starts_with(FINGERPRINTS)
     }
 
@@ -120,8 +122,9 @@ impl SimDisk {
         self.memory.kill(thread_rng().r#gen());
     }
 
-    /// A sync takes 1 to 6 ms, as on a good disk, and now and then a tenth of a second.
-    async fn spin(&self) {
+    /// Sleeps for the duration of a sync: 1 to 6 ms, as on a good disk, and now and then 100 ms. A
+    /// slow disk adds up to `slowness_ms`.
+    async fn wait_for_sync(&self) {
         let mut rng = thread_rng();
         let ms = if rng.gen_ratio(1, 50) { 100 } else { rng.gen_range(1..=6) };
         let added_ms = rng.gen_range(0..=*self.slowness_ms.lock());
@@ -153,7 +156,7 @@ impl Files for SimDisk {
     }
 
     async fn replace(&self, path: &str, bytes: Bytes) -> Result<()> {
-        self.spin().await;
+        self.wait_for_sync().await;
         self.trap.around("a replacement", path, self.memory.replace(path, bytes)).await
     }
 
@@ -166,8 +169,8 @@ impl Files for SimDisk {
     }
 
     async fn sync_dir(&self, dir: &str) -> Result<()> {
-        self.spin().await;
-        if self.carries_nothing(dir) {
+        self.wait_for_sync().await;
+        if self.skips_fingerprint_sync(dir) {
             return Ok(());
         }
         self.trap.around("a sync", dir, self.memory.sync_dir(dir)).await

@@ -16,10 +16,11 @@ use crate::random::one_in;
 #[derive(Clone, Default)]
 pub(crate) struct Trap(Arc<Mutex<Inner>>);
 
-/// The step at which a trap springs.
+/// Selects the step of the disk at which a trap triggers. Each write has a step before it and one
+/// after it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    /// The last of so many steps on paths that begin with `under`.
+    /// Triggers at the step number `steps`, counting only paths that begin with `under`.
     After { steps: u64, under: &'static str },
     /// A step whose kind has occurred `n` times is chosen in one of `n * odds` cases. So all kinds
     /// are met about equally often, also those that only a start, a copy or a restore has.
@@ -39,7 +40,8 @@ struct Inner {
 struct Aim(Option<(Step, oneshot::Sender<String>)>);
 
 impl Trap {
-    /// Sets the trap, and waits until the node is stopped. Returns where that is.
+    /// Sets the trap, and waits until it has stopped the node at `step`. Returns a description of
+    /// that step.
     pub(crate) async fn set(&self, step: Step) -> String {
         let (sender, sprung) = oneshot::channel();
         self.0.lock().crash = Aim(Some((step, sender)));
@@ -50,8 +52,9 @@ impl Trap {
         self.0.lock().crash = Aim::default();
     }
 
-    /// Waits until an operation has returned an error at a step, and returns where that is. After
-    /// the step that follows an operation, the operation has taken effect all the same.
+    /// Makes the disk operation at `step` return an error, waits for that, and returns a
+    /// description of the step. If the step is the one after an operation, the operation has taken
+    /// effect all the same.
     pub(crate) async fn fail(&self, step: Step) -> String {
         let (sender, sprung) = oneshot::channel();
         self.0.lock().error = Aim(Some((step, sender)));

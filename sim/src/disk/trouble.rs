@@ -25,11 +25,11 @@ enum Kind {
     SyncsFail,
     /// Writes fail with EIO after half of their bytes are written.
     WritesTear,
-    /// Names cannot be made, removed or synced.
+    /// Files and folders cannot be created or removed, and folders cannot be synced.
     NamesFail,
     /// Writes or flushes of the key-value store fail, and with them checkpoints and merges.
     TablesFail { on: Operation, kind: ErrorKind },
-    /// ENOSPC, beyond a few bytes that still fit.
+    /// Writes fail with ENOSPC once they have used `free_bytes` more.
     Full { free_bytes: u64 },
 }
 

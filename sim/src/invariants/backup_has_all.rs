@@ -13,7 +13,8 @@ use crate::oracle::{Tally, tally_of};
 
 const NAME: &str = "the backup has what the shards have";
 
-/// `held` is the content of all shards at the time `until_ms`, or now.
+/// Checks that a restore from the backup gives `held`, the content of all shards at the time
+/// `until_ms`, or now if that is `None`.
 pub(crate) async fn backup_has_all(
     source: &Bucket,
     shards: u16,

@@ -11,12 +11,14 @@ use super::{Violation, violated};
 use crate::cluster::DestructiveFaults;
 use crate::oracle::{Oracle, Tally};
 
-/// What may be missing at the end of a run.
+/// The data that may be missing at the end of a simulation, since the cluster has reported its
+/// loss.
 pub(crate) struct AllowedLosses {
     /// The regions whose data a fault may have destroyed. There are none without a reported loss.
     regions: BTreeSet<&'static str>,
     losses: Vec<DataLoss>,
-    /// The periods of losses come from the clocks of the edges, which were off by up to this.
+    /// The largest error of any edge's clock. The periods of losses come from these clocks, so they
+    /// are widened by this much.
     clock_error_ms: i64,
 }
 
@@ -34,8 +36,8 @@ impl AllowedLosses {
         if !destructive_faults.may_lack_batches() {
             losses.retain(|loss| !is_precaution(loss));
         }
-        let mut endangered =
-            BTreeSet::from_iter(regions.filter(|region| !destructive_faults.is_safe(region)));
+        let mut endangered: BTreeSet<_> =
+            regions.filter(|region| !destructive_faults.is_safe(region)).collect();
         if losses.is_empty() {
             endangered.clear();
         } else if endangered.is_empty() {
@@ -53,7 +55,7 @@ impl AllowedLosses {
         !self.regions.contains(region)
     }
 
-    /// Whether a loss has this shard, or any if it is unknown, and a part of this period.
+    /// Whether a reported loss overlaps this period in this shard. With `None`, any shard will do.
     fn covers(&self, shard: Option<ShardId>, period_ms: &RangeInclusive<i64>) -> bool {
         let from_ms = period_ms.start() - self.clock_error_ms;
         let to_ms = period_ms.end() + self.clock_error_ms;
@@ -64,7 +66,8 @@ impl AllowedLosses {
     }
 }
 
-/// `held` is the content of all shards.
+/// Checks that every acknowledged span is in `held`, the content of all shards, unless a reported
+/// loss covers it.
 pub(crate) fn losses_are_reported(
     held: &Tally,
     oracle: &Oracle,

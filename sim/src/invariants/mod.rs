@@ -31,11 +31,11 @@ pub(crate) use observed::{Exchange, Observed};
 pub(crate) use raft_is_safe::RaftHistory;
 pub(crate) use registries_agree::{Entry, registries_agree, registry_survives};
 pub(crate) use remote_write_has_no_gap::{RemoteStore, remote_write_has_no_gap};
-pub(crate) use rules_run_once::{Delivered, RULES, rules_run_once};
+pub(crate) use rules_run_once::{RULES, SimAlertmanager, rules_run_once};
 pub(crate) use shards::acked_batches_stay::{acked_batches_stay, acked_metrics_stay};
 pub(crate) use shards::aggregates_are_sums::aggregates_are_sums;
 pub(crate) use shards::answers_are_complete::{
-    Answers, Excuses, RULE_OF_MARKERS, answers_are_complete,
+    Answers, Excuses, MARKER_RULES, answers_are_complete,
 };
 pub(crate) use shards::closed_refuses_batches::closed_refuses_batches;
 pub(crate) use shards::closed_stays_closed::closed_is_not_live;

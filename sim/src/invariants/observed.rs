@@ -12,7 +12,7 @@ use tributary_proto::{
 };
 
 use super::shards::{closed_stays_closed, never_forked};
-use super::{Delivered, RaftHistory, RemoteStore, Violation, protocol_is_kept};
+use super::{RaftHistory, RemoteStore, SimAlertmanager, Violation, protocol_is_kept};
 use crate::clock::now_ms;
 use crate::cluster::DestructiveFaults;
 use crate::oracle::{HeldMetrics, Tally, tally_of};
@@ -21,15 +21,16 @@ use crate::trace::Trace;
 #[derive(Clone)]
 pub(crate) struct Observed {
     trace: Trace,
-    /// All links of all nodes report here.
+    /// The protocol errors that the links of all nodes have reported.
     pub(crate) protocol_errors: ProtocolErrors,
-    /// The Alertmanager of all cores, and the server to which they send series.
-    pub(crate) delivered: Delivered,
+    /// The Alertmanager of all cores.
+    pub(crate) delivered: SimAlertmanager,
+    /// The server to which all cores send series by remote write.
     pub(crate) remote_store: RemoteStore,
     pub(crate) raft: RaftHistory,
     /// Signals a step of a recovery, which is a good moment for the next fault.
     pub(crate) recovering: Arc<Notify>,
-    /// The region of the last edge that has made such a step.
+    /// The region of the last edge that has closed a producer or learned of a new timeline.
     pub(crate) recovering_edge: watch::Sender<String>,
     destructive_faults: Arc<Mutex<DestructiveFaults>>,
     inner: Arc<Mutex<Inner>>,
@@ -40,7 +41,8 @@ pub(crate) struct Observed {
 pub(crate) struct Promise {
     timeline: Timeline,
     last_batch: u64,
-    /// It is below `last_batch` while an edge repeats batches after a crash.
+    /// The number of the batch that was acknowledged most recently. It is below `last_batch` while
+    /// an edge repeats batches after a crash.
     latest_answered: u64,
     is_closed: bool,
     has_watermark: bool,
@@ -74,7 +76,7 @@ impl Observed {
         Observed {
             trace,
             protocol_errors: ProtocolErrors::default(),
-            delivered: Delivered::default(),
+            delivered: SimAlertmanager::default(),
             remote_store: RemoteStore::default(),
             raft: RaftHistory::default(),
             recovering: Arc::default(),
@@ -104,7 +106,7 @@ impl Observed {
         self.trace.event(format_args!(
             "shard {shard}: {} -> {} in {timeline}",
             brief(message),
-            brief_answer(answer)
+            brief_response(answer)
         ));
         if timeline > promise.timeline || matches!(message, ProducerMessage::Close { .. }) {
             self.recovering.notify_waiters();
@@ -142,7 +144,8 @@ impl Observed {
         self.inner.lock().acked.get(&shard).cloned().unwrap_or_default()
     }
 
-    /// When a shard has last acknowledged another batch of a producer than the time before.
+    /// The last time at which a shard has made progress: it has acknowledged a batch of a producer
+    /// that was not the same as the one before.
     pub(crate) fn last_progress_ms(&self) -> i64 {
         self.inner.lock().last_progress_ms
     }
@@ -151,7 +154,7 @@ impl Observed {
         self.inner.lock().violation.get_or_insert(violation);
     }
 
-    /// The first violation that was observed.
+    /// Returns the first violation that was observed as an error, if there was one.
     pub(crate) fn check(&self) -> Result<(), Violation> {
         protocol_is_kept::check(&self.protocol_errors)?;
         self.inner.lock().violation.clone().map_or(Ok(()), Err)
@@ -207,7 +210,7 @@ fn brief(entry: &ProducerMessage) -> String {
     }
 }
 
-fn brief_answer(answer: &Result<Ack, ProposeError>) -> String {
+fn brief_response(answer: &Result<Ack, ProposeError>) -> String {
     match answer {
         Ok(answer) => format!("{answer:?}"),
         Err(error) => error.to_string(),

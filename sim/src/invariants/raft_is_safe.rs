@@ -47,7 +47,7 @@ struct Group {
     granted: BTreeSet<Term>,
     /// The terms whose leader has asked a member to succeed it, with that member.
     transfers: BTreeSet<(Term, u64)>,
-    /// The hash of each entry.
+    /// The hash of each entry, by its term and index.
     entries: BTreeMap<(Term, u64), u64>,
     /// The highest index of each term that a follower has acknowledged.
     acknowledged: BTreeMap<Term, u64>,
@@ -56,8 +56,8 @@ struct Group {
     committed: BTreeMap<u64, (Term, Term)>,
     /// The entries that name two or more voters.
     with_several_voters: BTreeSet<(Term, u64)>,
-    /// The index of the first of these that was committed, and the term in which it was. No
-    /// simulated cluster shrinks again.
+    /// The index of the first committed entry that names several voters, and the term in which it
+    /// was committed. No simulated cluster shrinks to one voter again.
     replicated_since: Option<(u64, Term)>,
 }
 
@@ -97,7 +97,9 @@ impl RaftHistory {
             RequestKind::Export(export) if export.has_no_log => {
                 let timelines =
                     groups.iter_mut().filter(|((number, _), _)| *number == export.raft_group);
-                timelines.for_each(|(_, group)| _ = group.promises.remove(&export.node));
+                for (_, group) in timelines {
+                    group.promises.remove(&export.node);
+                }
                 return Ok(Promise::default());
             }
             _ => return Ok(Promise::default()),
@@ -105,17 +107,17 @@ impl RaftHistory {
         Ok(*groups.entry(key).or_default().promises.entry(core).or_default())
     }
 
-    pub(crate) fn on_answer(
+    pub(crate) fn on_response(
         &self,
         core: u64,
         before: Promise,
         request: &RequestKind,
-        answer: &ResponseKind,
+        response: &ResponseKind,
     ) -> Result<(), Violation> {
         let mut groups = self.0.lock();
-        let (group, promise) = match (request, answer) {
-            (RequestKind::AppendEntries(append), ResponseKind::AppendEntries(answer))
-                if matches!(answer.outcome, Some(AppendOutcome::Appended(_))) =>
+        let (group, promise) = match (request, response) {
+            (RequestKind::AppendEntries(append), ResponseKind::AppendEntries(response))
+                if matches!(response.outcome, Some(AppendOutcome::Appended(_))) =>
             {
                 let group = groups.entry(key(append.raft_group, append.vote)).or_default();
                 let term = term_of(append.vote);
@@ -130,11 +132,11 @@ impl RaftHistory {
                 *highest = index.unwrap_or(0).max(*highest);
                 (group, Promise { term, index })
             }
-            (RequestKind::RequestVote(request), ResponseKind::RequestVote(answer))
+            (RequestKind::RequestVote(request), ResponseKind::RequestVote(response))
                 if !request.is_pre_vote =>
             {
-                check_vote(core, before, request, answer)?;
-                if !answer.is_granted {
+                check_vote(core, before, request, response)?;
+                if !response.is_granted {
                     return Ok(());
                 }
                 let group = groups.entry(key(request.raft_group, request.vote)).or_default();
@@ -151,7 +153,9 @@ impl RaftHistory {
 
     /// Releases a core from its promises, since its disk has lost data that was synced.
     pub(crate) fn forget(&self, core: u64) {
-        self.0.lock().values_mut().for_each(|group| _ = group.promises.remove(&core));
+        for group in self.0.lock().values_mut() {
+            group.promises.remove(&core);
+        }
     }
 
     /// Forgets the whole history, since all cores have gone back in time.
@@ -162,12 +166,17 @@ impl RaftHistory {
     /// Requests that change nothing, and whose responses show the vote and the last entry of a
     /// member.
     pub(crate) fn probes(&self) -> Vec<RequestKind> {
-        let probe = |(raft_group, timeline): (u32, Timeline)| RequestVote {
-            raft_group,
-            vote: Some(Vote { term: timeline.first_term(), ..Vote::default() }),
-            ..RequestVote::default()
-        };
-        self.0.lock().keys().copied().map(probe).map(RequestKind::RequestVote).collect()
+        self.0
+            .lock()
+            .keys()
+            .copied()
+            .map(|(raft_group, timeline): (u32, Timeline)| RequestVote {
+                raft_group,
+                vote: Some(Vote { term: timeline.first_term(), ..Vote::default() }),
+                ..RequestVote::default()
+            })
+            .map(RequestKind::RequestVote)
+            .collect()
     }
 }
 
@@ -182,8 +191,10 @@ impl Group {
                     format!("no member has voted for the sender of {append:?}"),
                 );
             }
-            if committed.is_some_and(|(of, index)| {
-                of == term && index > since_index && self.acknowledged.get(&term) < Some(&index)
+            if committed.is_some_and(|(entry_term, index)| {
+                entry_term == term
+                    && index > since_index
+                    && self.acknowledged.get(&term) < Some(&index)
             }) {
                 return violated(
                     COMMITS_STAY,
@@ -191,7 +202,7 @@ impl Group {
                 );
             }
         }
-        let mut ids = Vec::from_iter(append.before.map(id_of).into_iter().chain(committed));
+        let mut ids: Vec<_> = append.before.map(id_of).into_iter().chain(committed).collect();
         for (index, length) in (first_index(append)..).zip(&append.lengths) {
             let record = bulk.split_to(*length as usize);
             let LogEntry { leader, content } =
@@ -204,23 +215,27 @@ impl Group {
                     format!("the entry {id:?} has a second content in {append:?}"),
                 );
             }
-            self.with_several_voters.extend(has_several_voters(&content).then_some(id));
+            if has_several_voters(&content) {
+                self.with_several_voters.insert(id);
+            }
             ids.push(id);
         }
-        for id @ (of, index) in ids {
+        for id @ (entry_term, index) in ids {
             let is_committed = committed.is_some_and(|(_, last)| index <= last);
             // A deposed leader may still send entries that were replaced.
             if let Some((known, since)) = self.committed.get(&index)
-                && *known != of
+                && *known != entry_term
                 && (is_committed || term >= *since)
             {
                 return violated(
                     COMMITS_STAY,
-                    format!("the entry {index} of {known:?} is one of {of:?} in {append:?}"),
+                    format!(
+                        "the entry {index} of {known:?} is one of {entry_term:?} in {append:?}"
+                    ),
                 );
             }
             if is_committed {
-                self.committed.entry(index).or_insert((of, term));
+                self.committed.entry(index).or_insert((entry_term, term));
                 if self.with_several_voters.contains(&id) {
                     self.replicated_since.get_or_insert((index, term));
                 }
@@ -234,22 +249,22 @@ fn check_vote(
     core: u64,
     before: Promise,
     request: &RequestVote,
-    answer: &RequestVoteResponse,
+    response: &RequestVoteResponse,
 ) -> Result<(), Violation> {
-    let now = Promise { term: term_of(answer.vote), index: answer.last.map(|last| last.index) };
+    let now = Promise { term: term_of(response.vote), index: response.last.map(|last| last.index) };
     let invariant =
-        if now.term < before.term || answer.is_granted && term_of(request.vote) < before.term {
+        if now.term < before.term || response.is_granted && term_of(request.vote) < before.term {
             VOTES_STAY
         } else if now < before {
             ENTRIES_STAY
-        } else if answer.is_granted && request.last.map(id_of) < answer.last.map(id_of) {
+        } else if response.is_granted && request.last.map(id_of) < response.last.map(id_of) {
             COMMITS_STAY
         } else {
             return Ok(());
         };
     violated(
         invariant,
-        format!("core {core} had made the {before:?}, and gives {answer:?} to {request:?}"),
+        format!("core {core} had made the {before:?}, and gives {response:?} to {request:?}"),
     )
 }
 

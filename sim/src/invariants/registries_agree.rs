@@ -28,21 +28,21 @@ impl Entry {
     }
 }
 
-/// `promised` says whether each entry must exist.
+/// Waits until all nodes have the same tenant registry, and checks that it has every acknowledged
+/// change. `promised` says for each entry whether it must exist or must be absent.
 pub(crate) async fn registries_agree(
-    of_all_nodes: impl Fn() -> Vec<Arc<TenantRegistry>>,
+    read_registries: impl Fn() -> Vec<Arc<TenantRegistry>>,
     promised: &BTreeMap<Entry, bool>,
 ) -> Result<(), Violation> {
     let began = Instant::now();
     let tenant_registry = loop {
-        let mut all = of_all_nodes();
-        if all.iter().all(|tenant_registry| tenant_registry.for_edge(None) == all[0].for_edge(None))
+        let mut registries = read_registries();
+        if registries.iter().all(|registry| registry.for_edge(None) == registries[0].for_edge(None))
         {
-            break all.swap_remove(0);
+            break registries.swap_remove(0);
         }
         if began.elapsed() > RECOVERY {
-            let versions =
-                Vec::from_iter(all.iter().map(|tenant_registry| tenant_registry.version));
+            let versions: Vec<_> = registries.iter().map(|registry| registry.version).collect();
             return violated(NAME, format!("the nodes have the versions {versions:?}"));
         }
         sleep(Duration::from_millis(100)).await;
@@ -53,7 +53,8 @@ pub(crate) async fn registries_agree(
     }
 }
 
-/// `registry` is that of an edge which had all changes, and has restarted without reaching a core.
+/// Checks that an edge's tenant registry has every acknowledged change. The edge had all changes,
+/// and has restarted without reaching a core.
 pub(crate) fn registry_survives(
     edge: &str,
     registry: &TenantRegistry,

@@ -27,7 +27,8 @@ use crate::random::{one_in, pause};
 /// How long the last samples may take after the faults.
 const BOUND: Duration = Duration::from_secs(120);
 
-/// The values of the recorded series `clock`, by their times.
+/// A simulated remote write server. It keeps the values of the recorded series `clock` by their
+/// times.
 #[derive(Clone, Default)]
 pub(crate) struct RemoteStore(Arc<Mutex<BTreeMap<i64, f64>>>);
 

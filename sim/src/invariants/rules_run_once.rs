@@ -24,8 +24,8 @@ use crate::clock::now_ms;
 
 const NAME: &str = "rules are evaluated once";
 
-/// The first rule group reads the second one. The alert's condition holds for the first 14 of every
-/// 20 seconds.
+/// The rule file that the cores evaluate during faults. The group `second` reads the results of the
+/// group `first`. The alert's condition holds for the first 14 of every 20 seconds.
 pub(crate) const RULES: &str = "groups:
 - { name: second, interval: 2s, rules: [{ record: copy, expr: clock }, { alert: Tide, expr: copy % 20 < 14, for: 6s }] }
 - { name: first, interval: 2s, rules: [{ record: clock, expr: vector(time()) }] }";
@@ -36,9 +36,9 @@ const FIRING_MS: std::ops::Range<i64> = 6_000..14_000;
 /// The Alertmanager loses its response whenever it has received a multiple of this many alerts.
 const LOSES_RESPONSE_EVERY: usize = 3;
 
-/// The Alertmanager of all cores. It keeps the alerts in the order of their arrival.
+/// A simulated Alertmanager, which keeps the alerts in the order of their arrival.
 #[derive(Clone, Default)]
-pub(crate) struct Delivered(Arc<Mutex<Vec<ReceivedAlert>>>);
+pub(crate) struct SimAlertmanager(Arc<Mutex<Vec<ReceivedAlert>>>);
 
 struct ReceivedAlert {
     name: String,
@@ -47,7 +47,7 @@ struct ReceivedAlert {
     is_resolved: bool,
 }
 
-impl Delivered {
+impl SimAlertmanager {
     /// Whether an Alertmanager with the right time would show an alert as active now.
     pub(crate) fn is_firing(&self, name: &str) -> bool {
         let received = self.0.lock();
@@ -76,7 +76,7 @@ impl Delivered {
 }
 
 #[async_trait]
-impl AlertmanagerClient for Delivered {
+impl AlertmanagerClient for SimAlertmanager {
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         Ok(vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 9093))])
     }
@@ -116,10 +116,11 @@ pub(super) fn clock_samples(
     steps.map(|step| (step * INTERVAL_MS, (step * INTERVAL_MS / 1000) as f64))
 }
 
-/// Checks a period before which the rules have run for some time already.
+/// Checks the recorded samples and the delivered alerts of [`RULES`] in a period. The rules must
+/// have been evaluated for some time before it.
 pub(crate) async fn rules_run_once(
     core: CoreHandle,
-    delivered: Delivered,
+    delivered: SimAlertmanager,
     period_ms: RangeInclusive<i64>,
 ) -> Result<(), Violation> {
     let clock = clock_samples(&period_ms);
@@ -128,7 +129,7 @@ pub(crate) async fn rules_run_once(
         .map(|(time_ms, _)| (time_ms, 1.0));
     let (from_ms, to_ms) = period_ms.into_inner();
     for (selector, expected) in
-        [("copy", Vec::from_iter(clock)), ("ALERTS{alertstate='firing'}", firing.collect())]
+        [("copy", clock.collect::<Vec<_>>()), ("ALERTS{alertstate='firing'}", firing.collect())]
     {
         let matchers = parse_selector(selector).expect("valid");
         let found = match core
@@ -142,7 +143,7 @@ pub(crate) async fn rules_run_once(
         let points = found
             .iter()
             .flat_map(|series| series.times.iter().copied().zip(series.values.iter().copied()));
-        let points = Vec::from_iter(points.filter(|(_, value)| !value.is_nan()));
+        let points: Vec<_> = points.filter(|(_, value)| !value.is_nan()).collect();
         if let Some(at) = (0..=expected.len()).find(|at| points.get(*at) != expected.get(*at)) {
             return violated(
                 NAME,

@@ -31,7 +31,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const ALERT_TIMEOUT: Duration = Duration::from_secs(60);
 const SEND_EVERY: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// Each request has a span of so many services, so that it reaches most shards.
+/// The number of services in each request, with one span each. It is enough to reach most shards.
 const SERVICES: usize = 12;
 
 /// Injects faults into one core of a healthy cluster, and leaves them in place until the checks are
@@ -50,7 +50,7 @@ pub(crate) async fn stays_live(
         acknowledged: RefCell::default(),
         is_over: Cell::default(),
     };
-    let addresses = Vec::from_iter(edges.iter().map(|edge| edge.machine.ip));
+    let addresses: Vec<_> = edges.iter().map(|edge| edge.machine.ip).collect();
     let during_faults = async {
         let injected = join_all(faults.iter().map(|fault| fault.inject(cores, sick, &addresses)));
         let checks = async {
@@ -89,8 +89,8 @@ struct Probe<'a> {
 
 impl Probe<'_> {
     async fn keep_sending(&self, edge: &EdgeNode) {
-        let services =
-            Vec::from_iter((0..SERVICES).map(|number| format!("{}-{number}", self.name)));
+        let services: Vec<_> =
+            (0..SERVICES).map(|number| format!("{}-{number}", self.name)).collect();
         while !self.is_over.get() {
             edge.send(plain_request(&services)).await;
             self.acknowledged.borrow_mut().push(Instant::now());
@@ -98,7 +98,7 @@ impl Probe<'_> {
         }
     }
 
-    /// Returns only with a violation.
+    /// Keeps checking that the healthy cores have fresh data. Returns only with a violation.
     async fn keep_querying(&self) -> Result<(), Violation> {
         loop {
             for core in &self.healthy {
@@ -117,7 +117,8 @@ impl Probe<'_> {
         }
     }
 
-    /// Adds a rule that only spans which are still to be sent can satisfy.
+    /// Adds an alerting rule that only spans which are still to be sent can satisfy, and waits
+    /// until the alert is delivered.
     async fn raise_alert(&self) -> Result<(), Violation> {
         let name = &self.name;
         let expr = format!("{} > {}", self.query(), self.spans_older_than(Duration::ZERO));
@@ -136,8 +137,9 @@ impl Probe<'_> {
             }
             Ok(())
         };
-        let late = |_| violated(NEW_ALERT, format!("it is not active after {ALERT_TIMEOUT:?}"));
-        timeout(ALERT_TIMEOUT, raised).await.unwrap_or_else(late)
+        timeout(ALERT_TIMEOUT, raised).await.unwrap_or_else(|_| {
+            violated(NEW_ALERT, format!("it is not active after {ALERT_TIMEOUT:?}"))
+        })
     }
 
     async fn await_exact_total(&self) -> Result<(), Violation> {
@@ -165,8 +167,8 @@ impl Probe<'_> {
         format!("sum(llm_traces_span_metrics_calls_total{{service_name=~\"{}-.*\"}})", self.name)
     }
 
-    /// Asks a core for the present, as it sees it. A warning counts as an error, unless it is about
-    /// what the built-in edge of a reverted core has lost.
+    /// Queries a core for the number of probe spans at its own current time. A warning counts as an
+    /// error, unless it is about what the built-in edge of a reverted core has lost.
     async fn total_at(&self, core: &CoreNode) -> Result<usize, String> {
         let query = self.query();
         let asked = core.machine.call(|core| async move {

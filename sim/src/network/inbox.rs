@@ -19,7 +19,8 @@ pub(super) struct Datagram {
 
 #[derive(Default)]
 pub(super) struct Inbox {
-    /// All have the same latency, so they are in the order of their arrival.
+    /// The datagrams in flight. All have the same latency, so they are in the order of their
+    /// arrival.
     datagrams: VecDeque<Datagram>,
     timer: Option<Sleep>,
     reader: Option<Waker>,

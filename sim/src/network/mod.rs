@@ -4,6 +4,7 @@
 mod inbox;
 mod socket;
 mod stream;
+mod stream_end;
 mod switch;
 
 pub(crate) use socket::endpoint;

@@ -48,14 +48,15 @@ impl quinn::Runtime for SimRuntime {
         Err(io::Error::other("the simulated world has sockets of its own"))
     }
 
-    /// The simulator replaces the clock of the standard library.
+    /// Returns the simulated time, since the simulator replaces the clock of the standard library.
     fn now(&self) -> Instant {
         Instant::now()
     }
 }
 
-/// madsim adds a wake-up each time that a sleep is polled. quinn polls its timer after each
-/// datagram, and always from the same task, so one wake-up for each deadline is enough.
+/// A timer for quinn that registers one wake-up for each deadline. madsim adds a wake-up each time
+/// that a sleep is polled. quinn polls its timer after each datagram, and always from the same
+/// task, so one is enough.
 #[derive(Debug)]
 struct SimTimer {
     sleep: tokio::time::Sleep,

@@ -14,6 +14,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tributary_link::{ByteStream, TcpAcceptor};
 
 use super::socket::endpoint;
+use super::stream_end::StreamEnd;
 use super::switch::Network;
 use crate::random::between;
 
@@ -25,14 +26,6 @@ const SEGMENT_BYTES: usize = 16 << 10;
 pub(crate) struct EdgeNetwork {
     pub(crate) network: Arc<Network>,
     pub(crate) ip: IpAddr,
-}
-
-/// One end of a connection. Each segment has the time at which it was sent.
-pub(super) struct StreamEnd {
-    own: IpAddr,
-    peer: IpAddr,
-    outgoing: mpsc::UnboundedSender<(Instant, Vec<u8>)>,
-    incoming: mpsc::UnboundedReceiver<(Instant, Vec<u8>)>,
 }
 
 #[async_trait]
@@ -51,15 +44,15 @@ impl tributary_link::Network for EdgeNetwork {
         timeout(CONNECT_TIMEOUT, handshake).await.map_err(io::Error::other)?;
         let (to_core, from_edge) = mpsc::unbounded_channel();
         let (to_edge, from_core) = mpsc::unbounded_channel();
-        let of_core = StreamEnd { own: core, peer: *ip, outgoing: to_edge, incoming: from_edge };
+        let core_end = StreamEnd { own: core, peer: *ip, outgoing: to_edge, incoming: from_edge };
         let listener = network.listeners.lock().get(&core).cloned();
-        listener.and_then(|to| to.send(of_core).ok()).ok_or(io::ErrorKind::ConnectionRefused)?;
+        listener.and_then(|to| to.send(core_end).ok()).ok_or(io::ErrorKind::ConnectionRefused)?;
         let own = StreamEnd { own: *ip, peer: core, outgoing: to_core, incoming: from_core };
         Ok(Box::new(own.open(network.clone())))
     }
 }
 
-/// Stands for a core's admin port, on the calling node.
+/// Accepts TCP connections to `ip` on the calling node, in place of a core's admin port.
 pub(crate) fn listen(network: &Arc<Network>, ip: IpAddr, acceptor: TcpAcceptor) {
     let (listener, mut connections) = mpsc::unbounded_channel::<StreamEnd>();
     network.listeners.lock().insert(ip, listener);
@@ -79,7 +72,8 @@ pub(crate) fn listen(network: &Arc<Network>, ip: IpAddr, acceptor: TcpAcceptor) 
 }
 
 impl StreamEnd {
-    /// The bytes move as long as the calling node runs.
+    /// Turns this end of a connection into a byte stream. Its bytes move as long as the calling
+    /// node runs.
     fn open(self, network: Arc<Network>) -> DuplexStream {
         let StreamEnd { own, peer, outgoing, mut incoming } = self;
         let (stream, far) = tokio::io::duplex(SEGMENT_BYTES);

@@ -10,17 +10,18 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::inbox::{Datagram, Inbox};
-use super::stream::StreamEnd;
+use super::stream_end::StreamEnd;
 use crate::random::between;
 
 #[derive(Default)]
 pub(crate) struct Network {
     pub(crate) latency: Duration,
-    /// The number of datagrams in a hundred that are lost.
+    /// The percentage of datagrams that are lost, except between the pairs in `lossy`.
     pub(crate) loss_percent: Mutex<u64>,
     /// The pairs of a sender and a receiver between which nothing arrives.
     pub(crate) blocked: Mutex<Vec<(IpAddr, IpAddr)>>,
-    /// The pairs of a sender and a receiver that lose more, each with its number in a hundred.
+    /// The percentage of lost datagrams for the pairs of a sender and a receiver that have a bad
+    /// link.
     pub(crate) lossy: Mutex<BTreeMap<(IpAddr, IpAddr), u64>>,
     /// The nodes whose firewall lets only TCP pass.
     without_udp: Mutex<BTreeSet<IpAddr>>,
@@ -42,8 +43,8 @@ impl Network {
 
     /// Whether a message that is sent now arrives.
     pub(crate) fn delivers(&self, from: IpAddr, to: IpAddr) -> bool {
-        let of_pair = self.lossy.lock().get(&(from, to)).copied();
-        let loss_percent = of_pair.unwrap_or(*self.loss_percent.lock());
+        let pair_percent = self.lossy.lock().get(&(from, to)).copied();
+        let loss_percent = pair_percent.unwrap_or(*self.loss_percent.lock());
         !self.blocked.lock().contains(&(from, to)) && between(0..100) >= loss_percent
     }
 
@@ -59,7 +60,8 @@ impl Network {
         self.received.lock().get(&node).copied().unwrap_or_default()
     }
 
-    /// The new socket replaces that of an earlier process.
+    /// Binds a socket to an address, and returns its inbox. It replaces the socket of an earlier
+    /// process.
     pub(super) fn bind(&self, address: SocketAddr) -> Arc<Mutex<Inbox>> {
         let inbox = Arc::default();
         self.sockets.lock().insert(address, Arc::downgrade(&inbox));

@@ -41,7 +41,7 @@ pub(crate) struct MetricsOracle {
 pub(crate) struct SentSample {
     /// The bits of the values that may be stored.
     pub(crate) values: BTreeSet<u64>,
-    /// The regions of the edges that have acknowledged it.
+    /// The regions of the edges that have acknowledged the sample.
     pub(crate) acked_by: BTreeSet<&'static str>,
 }
 
@@ -56,13 +56,13 @@ pub(crate) struct SentDelta {
 struct Export {
     deltas: Vec<SentDelta>,
     region: &'static str,
-    /// How often it may count.
+    /// The maximum number of times that the request may count.
     most_times: u64,
     is_acked: bool,
 }
 
 impl HeldMetrics {
-    pub(crate) fn of(content: &DeltaSet) -> Self {
+    pub(crate) fn from_content(content: &DeltaSet) -> Self {
         let mut held = HeldMetrics::default();
         held.add(content);
         held
@@ -121,7 +121,8 @@ impl MetricsOracle {
         self.exports.push(Export { deltas, region, most_times: 0, is_acked: false });
     }
 
-    /// An edge with a damaged journal may have forgotten the request, and count it again.
+    /// Records an attempt to send the OTLP request `number`. An edge with a damaged journal may
+    /// have forgotten the request, and count it again.
     pub(crate) fn sends_export(&mut self, number: usize, is_damaged: bool) {
         let most_times = &mut self.exports[number].most_times;
         if *most_times == 0 || is_damaged {
@@ -155,7 +156,7 @@ impl MetricsOracle {
         ]
     }
 
-    /// Counts each request as often as `times` returns.
+    /// Adds up the deltas of all requests, counting each request as often as `times` returns.
     fn sums(&self, times: impl Fn(&Export) -> u64) -> DeltaSums {
         let mut sums = DeltaSums::new();
         for export in &self.exports {

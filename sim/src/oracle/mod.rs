@@ -15,6 +15,7 @@ use tributary_proto::{ProducerId, ShardId, Timeline};
 
 mod metrics;
 mod request;
+mod sent;
 mod span;
 mod tally;
 
@@ -24,13 +25,14 @@ pub(crate) use metrics::{
 };
 use request::{Expected, Outcome, Request};
 pub(crate) use request::{Fate, Moment};
+pub(crate) use sent::SentRequest;
 pub(crate) use span::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
 pub(crate) use tally::{
-    CROWDED, OF_CALL, OF_INSTANCE, OF_MODEL, OF_TOKENS, Tally, call_name, in_regions, tally_of,
+    CALL_PREFIX, CROWDED, INSTANCE_PREFIX, MODEL_NAME, TOKENS_NAME, Tally, call_name, in_regions,
+    tally_of,
 };
 
 use crate::clock::now_ms;
-use crate::traffic::Sent;
 
 #[derive(Default)]
 pub(crate) struct Oracle {
@@ -44,13 +46,14 @@ pub(crate) struct Oracle {
 
 /// One attempt to send a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Try {
+pub(crate) struct Attempt {
     request: usize,
     number: usize,
     began: Moment,
 }
 
-/// The information that an acknowledgement gives about when its spans were accepted.
+/// The state of an edge when it acknowledged a request, which tells whether the spans came in time
+/// for their windows.
 pub(crate) struct AckedAt<'a> {
     pub(crate) producer: ProducerId,
     /// The highest time that the edge's clock has shown since the start of the first process that
@@ -62,8 +65,8 @@ pub(crate) struct AckedAt<'a> {
 }
 
 impl Oracle {
-    /// Notes a request that is about to be sent. `region`: the label of the edge that it goes to.
-    pub(crate) fn note(&mut self, sent: &Sent, region: &str, shards: u16) -> usize {
+    /// Records a request that is about to be sent to the edge of `region`, and returns its number.
+    pub(crate) fn note(&mut self, sent: &SentRequest, region: &str, shards: u16) -> usize {
         self.requests.push(Request::new(sent, region, shards));
         let request = self.requests.len() - 1;
         self.may_count_once_more(request);
@@ -72,23 +75,24 @@ impl Oracle {
 
     /// Records that an attempt to send the request has begun. An edge with a damaged journal may
     /// have forgotten the earlier ones.
-    pub(crate) fn sends(&mut self, request: usize, is_damaged: bool) -> Try {
+    pub(crate) fn sends(&mut self, request: usize, is_damaged: bool) -> Attempt {
         let tries = &mut self.requests[request].tries;
         tries.push(Outcome::Unknown);
         let number = tries.len() - 1;
         if number > 0 && is_damaged {
             self.sends_beyond_memory(request);
         }
-        Try { request, number, began: self.moment() }
+        Attempt { request, number, began: self.moment() }
     }
 
-    /// Like `sends`, for an attempt at a time when the edge may have forgotten its response.
+    /// Records that a request is sent again when the edge may have forgotten it, so that it may
+    /// count once more.
     pub(crate) fn sends_beyond_memory(&mut self, request: usize) {
         self.requests[request].beyond_memory += 1;
         self.may_count_once_more(request);
     }
 
-    pub(crate) fn acked(&mut self, sent: Try, answer: TraceResponse, at: &AckedAt<'_>) {
+    pub(crate) fn acked(&mut self, sent: Attempt, response: TraceResponse, at: &AckedAt<'_>) {
         let request = &mut self.requests[sent.request];
         request.tries[sent.number] = Outcome::Acked;
         if sent.number == 0 {
@@ -96,10 +100,10 @@ impl Oracle {
             let written = self.written.entry(at.producer).or_default();
             *written = sent.began.max(*written);
         }
-        if request.answer.is_some() {
+        if request.response.is_some() {
             return;
         }
-        request.answer = Some(answer);
+        request.response = Some(response);
         request.acked_ms = now_ms();
         if sent.number == 0 && at.furthest_ms < request.marker_window_ms + at.grace_ms {
             request.awaited_in = at.known.values().copied().collect();
@@ -114,18 +118,18 @@ impl Oracle {
         }
     }
 
-    pub(crate) fn turned_away(&mut self, sent: Try) {
+    pub(crate) fn turned_away(&mut self, sent: Attempt) {
         self.requests[sent.request].tries[sent.number] = Outcome::TurnedAway;
     }
 
-    pub(crate) fn refused(&mut self, sent: Try, by: ProducerId) {
+    pub(crate) fn refused(&mut self, sent: Attempt, by: ProducerId) {
         let at = self.moment();
         self.requests[sent.request].tries[sent.number] = Outcome::Refused { by, at };
     }
 
     /// Returns the first response to the request.
-    pub(crate) fn first_answer(&self, request: usize) -> Option<TraceResponse> {
-        self.requests[request].answer
+    pub(crate) fn first_response(&self, request: usize) -> Option<TraceResponse> {
+        self.requests[request].response
     }
 
     /// The counts that the shards must have at least. `is_due` chooses spans by their region, their
@@ -134,18 +138,12 @@ impl Oracle {
         &self,
         is_due: impl Fn(&str, Option<ShardId>, RangeInclusive<i64>) -> bool,
     ) -> Tally {
-        let takes = |request: &Request, span: &Expected| {
-            !span.is_borderline || request.takes_borderline() == Some(true)
-        };
         self.tally(|request, span| {
             let (least, _) = request.may_count(self.fate(request));
             let shard = (span.series.tenant != CROWDED).then_some(span.shard);
             let period_ms = request.sent_ms..=request.acked_ms.max(WindowEnd::of(span.end_ns).0);
-            if takes(request, span) && is_due(&span.series.region, shard, period_ms) {
-                least
-            } else {
-                0
-            }
+            let is_accepted = !span.is_borderline || request.takes_borderline() == Some(true);
+            if is_accepted && is_due(&span.series.region, shard, period_ms) { least } else { 0 }
         })
     }
 
@@ -167,21 +165,22 @@ impl Oracle {
     /// Returns the exact expected counts. `found` supplies what the clients cannot know: which
     /// requests with an unknown outcome were counted, and how often a possibly forgotten one was.
     pub(crate) fn exact_tally(&self, found: &Tally) -> Tally {
-        let there = found.spans_by_group();
-        let found = |series: &Arc<Series>| there.get(series).copied().unwrap_or(0);
+        let spans_by_group = found.spans_by_group();
+        let found = |series: &Arc<Series>| spans_by_group.get(series).copied().unwrap_or(0);
         self.tally(|request, span| {
             let (least, most) = request.may_count(self.fate(request));
             let counts = found(&request.marker).clamp(least, most);
             let takes_borderline = || {
-                let seen = || request.borderline.as_ref().is_some_and(|series| found(series) > 0);
-                request.takes_borderline().unwrap_or_else(seen)
+                request.takes_borderline().unwrap_or_else(|| {
+                    request.borderline.as_ref().is_some_and(|series| found(series) > 0)
+                })
             };
             if !span.is_borderline || takes_borderline() { counts } else { 0 }
         })
     }
 
-    /// The groups that stand for one request each, with its fate and how often it was sent and may
-    /// count.
+    /// Returns the marker of each request, with the request's fate and how often it was sent and
+    /// may count.
     pub(crate) fn markers(&self) -> impl Iterator<Item = Marker<'_>> {
         self.requests.iter().map(|request| {
             let fate = self.fate(request);
@@ -207,7 +206,7 @@ impl Oracle {
         }
     }
 
-    /// Counts each span as often as `times` returns.
+    /// Builds a tally in which each span counts as often as `times` returns.
     fn tally(&self, times: impl Fn(&Request, &Expected) -> u64) -> Tally {
         let mut tally = Tally::default();
         for request in &self.requests {
@@ -221,16 +220,19 @@ impl Oracle {
     }
 }
 
-/// The span that tells how often its request counts.
+/// A request's marker span, which is alone in its group. So its count tells how often the request
+/// was counted.
 pub(crate) struct Marker<'a> {
     request: &'a Request,
     pub(crate) series: &'a Arc<Series>,
-    /// The end of its window.
+    /// The end of the marker's window.
     pub(crate) window_ms: i64,
     pub(crate) fate: Fate,
     /// The number of attempts to send the request.
     pub(crate) tries: usize,
+    /// The minimum number of times that the request counts.
     pub(crate) least: u64,
+    /// The maximum number of times that the request counts.
     pub(crate) most: u64,
 }
 

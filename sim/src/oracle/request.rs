@@ -8,41 +8,44 @@ use tributary_edge::TraceResponse;
 use tributary_oracle::{Series, WindowEnd};
 use tributary_proto::{ProducerId, ShardId, Timeline};
 
-use super::Limits;
+use super::sent::SentRequest;
+use super::span::Limits;
 use super::tally::series_of;
 use crate::clock::now_ms;
-use crate::traffic::Sent;
 
 pub(crate) struct Request {
     pub(super) spans: Vec<Expected>,
     /// The group that only this request has a span in.
     pub(super) marker: Arc<Series>,
     pub(super) marker_window_ms: i64,
-    /// The times of the first attempt and of the first acknowledgement.
+    /// The time of the first attempt.
     pub(super) sent_ms: i64,
+    /// The time of the first acknowledgement. Until then, it equals `sent_ms`.
     pub(super) acked_ms: i64,
-    /// The timelines of the shards that knew its producer, if the marker came in time for its window.
+    /// The timelines of the shards that knew the edge's producer when the request was acknowledged.
+    /// Empty unless the marker came in time for its window.
     pub(super) awaited_in: Vec<Timeline>,
-    /// The group of its borderline spans, if it has any.
+    /// The group of the request's borderline spans, if it has any.
     pub(super) borderline: Option<Arc<Series>>,
     pub(super) tries: Vec<Outcome>,
     /// The first response. Every later one has to be the same.
-    pub(super) answer: Option<TraceResponse>,
-    /// How often it was sent again when the edge might have forgotten it.
+    pub(super) response: Option<TraceResponse>,
+    /// How often the request was sent again when the edge might have forgotten it.
     pub(super) beyond_memory: u64,
 }
 
-/// A call that counts in one group if its request does. A span has several if it has a weight, or
-/// counts in several families.
+/// One call that must be counted in one group if its request counts. A span gives several calls if
+/// it has a weight, or counts in several families.
 pub(super) struct Expected {
     pub(super) series: Arc<Series>,
     pub(super) end_ns: u64,
     pub(super) duration_ns: u64,
     pub(super) shard: ShardId,
-    /// Whether it is the first of its span.
+    /// True for the first of the calls that one span gives.
     is_first: bool,
     pub(super) is_borderline: bool,
-    /// Whether completeness must not pass its window without it. Known when the ack comes.
+    /// True if the completeness time must not pass this call's window while the call is missing. It
+    /// is set when the request is acknowledged.
     pub(super) is_covered: bool,
 }
 
@@ -72,7 +75,7 @@ pub(crate) enum Fate {
 }
 
 impl Request {
-    pub(super) fn new(sent: &Sent, region: &str, shards: u16) -> Self {
+    pub(super) fn new(sent: &SentRequest, region: &str, shards: u16) -> Self {
         let counted = sent.spans.iter().filter(|span| span.may_count());
         let expected = counted.flat_map(|span| {
             let calls = span
@@ -100,13 +103,13 @@ impl Request {
             awaited_in: Vec::new(),
             spans,
             tries: Vec::new(),
-            answer: None,
+            response: None,
             beyond_memory: 0,
         }
     }
 
-    /// `written`: for a producer, the last moment after which it is known to have written to its
-    /// journal.
+    /// Derives the request's fate from its attempts. `written` has, for each producer, the last
+    /// moment after which it is known to have written to its journal.
     pub(super) fn fate(&self, written: &BTreeMap<ProducerId, Moment>) -> Fate {
         let left_nothing = |outcome: &Outcome| match outcome {
             Outcome::Unknown | Outcome::Acked => false,
@@ -131,11 +134,12 @@ impl Request {
         }
     }
 
-    /// Whether its borderline spans count, as far as its response tells.
+    /// Whether the edge has accepted the request's borderline spans. `None` until there is a
+    /// response.
     pub(super) fn takes_borderline(&self) -> Option<bool> {
         let within =
             self.spans.iter().filter(|span| span.is_first && !span.is_borderline).count() as u64;
-        self.answer.map(|answer| answer.accepted > within)
+        self.response.map(|response| response.accepted > within)
     }
 }
 

@@ -9,19 +9,20 @@ pub(crate) struct SentSpan {
     pub(crate) name: String,
     /// The kind's number in OTLP, which may be invalid.
     pub(crate) kind: i32,
-    /// `None`: the span has no status at all.
+    /// The number of the status code in OTLP, or `None` if the span has no status at all.
     pub(crate) status: Option<i32>,
     pub(crate) start_ns: u64,
     pub(crate) end_ns: u64,
-    /// Whether its end lies within the limits, with a margin for clock skew.
+    /// Whether the span's end is too old or too far ahead for an edge, with a margin for clock
+    /// skew.
     pub(crate) limits: Limits,
-    /// The number of calls that its trace state makes it stand for: 1, 2 or 4.
+    /// The number of calls that the span stands for by its trace state: 1, 2 or 4.
     pub(crate) calls: u64,
     pub(crate) pod: Option<&'static str>,
     pub(crate) tokens: Option<u64>,
 }
 
-/// The model of the spans that have tokens.
+/// The name of the LLM in the spans that have tokens.
 pub(crate) const MODEL: &str = "model";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,7 @@ impl SentSpan {
         };
         let duration_ns = self.end_ns.saturating_sub(self.start_ns);
         let unnamed = Group { span_name: String::new(), ..own.clone() };
-        let of_pod = self.pod.map(|pod| {
+        let instance_group = self.pod.map(|pod| {
             (
                 Group {
                     family: Family::Instances,
@@ -63,37 +64,43 @@ impl SentSpan {
                 duration_ns,
             )
         });
-        let of_model = self.tokens.into_iter().flat_map(|tokens| {
+        let model_groups = self.tokens.into_iter().flat_map(|tokens| {
             let kind = SpanKind::default();
             let group =
                 |family| Group { family, kind, status: StatusCode::default(), ..unnamed.clone() };
-            let mut of_call = group(Family::Model(ModelTime::Call));
+            let mut call_group = group(Family::Model(ModelTime::Call));
             let has_failed = self.status == Some(StatusCode::Error as i32);
             let status = if has_failed { StatusCode::Error } else { StatusCode::Ok };
-            of_call.dimensions.set(ModelLabel::STATUS, status.name());
+            call_group.dimensions.set(ModelLabel::STATUS, status.name());
             [
-                (of_call, duration_ns),
+                (call_group, duration_ns),
                 // The oracle takes each token for a second.
                 (group(Family::Sum("input_tokens".into())), tokens * 1_000_000_000),
             ]
         });
-        let of_call = matches!(own.kind, SpanKind::Client | SpanKind::Producer).then(|| {
-            let mut group = Group { family: Family::Dependencies, ..own.clone() };
-            let unnamed = format!("{}/{}", self.service, self.name);
-            let (peer, kind) = match self.tokens {
-                Some(_) => (MODEL, "model"),
-                None => (&unnamed[..unnamed.floor_char_boundary(1024)], ""),
-            };
-            group.dimensions.set("peer", peer);
-            group.dimensions.set("peer_kind", kind);
-            (group, duration_ns)
-        });
-        [(own, duration_ns)].into_iter().chain(of_pod).chain(of_model).chain(of_call).collect()
+        let dependency_group =
+            matches!(own.kind, SpanKind::Client | SpanKind::Producer).then(|| {
+                let mut group = Group { family: Family::Dependencies, ..own.clone() };
+                let unnamed = format!("{}/{}", self.service, self.name);
+                let (peer, kind) = match self.tokens {
+                    Some(_) => (MODEL, "model"),
+                    None => (&unnamed[..unnamed.floor_char_boundary(1024)], ""),
+                };
+                group.dimensions.set("peer", peer);
+                group.dimensions.set("peer_kind", kind);
+                (group, duration_ns)
+            });
+        [(own, duration_ns)]
+            .into_iter()
+            .chain(instance_group)
+            .chain(model_groups)
+            .chain(dependency_group)
+            .collect()
     }
 }
 
-/// A span that ended longer ago is dropped.
+/// The maximum age of a span in seconds. An edge drops a span that ended longer ago.
 pub(crate) const LATENESS_S: u64 = 45 * 60;
 
-/// A span that ends further ahead is dropped.
+/// How many seconds in the future a span may end. An edge drops a span that ends later.
 pub(crate) const FUTURE_S: u64 = 900;

@@ -7,25 +7,27 @@ use tributary_oracle::{Delta, Series, WindowEnd};
 
 pub(crate) type Tally = tributary_oracle::Tally<Arc<Series>>;
 
-/// The span names that stand for the other families. The name of an instance follows the first.
-pub(crate) const OF_INSTANCE: &str = "(instance) ";
-pub(crate) const OF_TOKENS: &str = "(tokens)";
-pub(crate) const OF_MODEL: &str = "(model)";
-pub(crate) const OF_CALL: &str = "(call) ";
+/// The prefix of the pseudo span name of an instance's series. The name of the instance follows.
+pub(crate) const INSTANCE_PREFIX: &str = "(instance) ";
+/// The pseudo span name of the series that add up tokens.
+pub(crate) const TOKENS_NAME: &str = "(tokens)";
+/// The pseudo span name of the series of calls to a model.
+pub(crate) const MODEL_NAME: &str = "(model)";
+/// The prefix of the pseudo span name of a dependency's series. See [`call_name`].
+pub(crate) const CALL_PREFIX: &str = "(call) ";
 
 /// The tenant whose spans overflow. Which of them do depends on their order, so the oracle counts
 /// them only by the labels that overflow groups keep.
 pub(crate) const CROWDED: &str = "crowded";
 
-/// Leaves out the aggregates, which are compared with their members instead, and OTLP deltas, which
-/// have an oracle of their own.
+/// Converts the content of a shard or a batch into a tally. It omits the aggregates, which are
+/// compared with their members instead, and OTLP deltas, which have an oracle of their own.
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     let mut tally = Tally::default();
     for (tenant, content) in &content.tenants {
-        let groups = content
-            .layouts
-            .values()
-            .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
+        let groups = content.layouts.values().flat_map(|by_layout| {
+            by_layout.groups.values().map(|group| (&by_layout.layout, group))
+        });
         let members = groups.filter(|(_, content)| {
             let family = &content.group.family;
             !family.is_aggregate() && *family != Family::Otlp
@@ -35,11 +37,15 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
             for (end, delta) in windows {
                 // The oracle takes tokens for seconds. They are so many that they all lie in its
                 // last bucket.
-                let of_sum = (!group.family.has_histogram()).then_some((u64::MAX, delta.count));
+                let last_bucket =
+                    (!group.family.has_histogram()).then_some((u64::MAX, delta.count));
                 // An amount is in trillionths, and a duration in millionths of a second.
-                let sum = if of_sum.is_some() { delta.sum / 1_000_000 } else { delta.sum };
-                let delta =
-                    Delta::from_weighted(delta.count, sum, delta.durations(layout).chain(of_sum));
+                let sum = if last_bucket.is_some() { delta.sum / 1_000_000 } else { delta.sum };
+                let delta = Delta::from_weighted(
+                    delta.count,
+                    sum,
+                    delta.durations(layout).chain(last_bucket),
+                );
                 tally.add(Arc::clone(&series), WindowEnd(end.0), &delta);
             }
         }
@@ -57,7 +63,7 @@ pub(crate) fn in_regions(tally: &Tally, is_chosen: impl Fn(&str) -> bool) -> Tal
 
 /// Returns the pseudo span name for the series of a dependency.
 pub(crate) fn call_name(span_name: &str, peer: &str) -> String {
-    format!("{OF_CALL}{span_name} to {peer}")
+    format!("{CALL_PREFIX}{span_name} to {peer}")
 }
 
 pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
@@ -72,11 +78,11 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
         span_name: match group.family {
             Family::Spans => span_name.into(),
             Family::Instances => {
-                format!("{OF_INSTANCE}{}", dimension("instance"))
+                format!("{INSTANCE_PREFIX}{}", dimension("instance"))
             }
             Family::Dependencies => call_name(span_name, dimension("peer")),
-            Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
-            Family::Model(_) => OF_MODEL.into(),
+            Family::Sum(_) | Family::Inbound => TOKENS_NAME.into(),
+            Family::Model(_) => MODEL_NAME.into(),
             Family::Otlp => unreachable!("a tally has no OTLP deltas"),
             Family::Services | Family::Peers => unreachable!("the oracle counts no aggregates"),
         },

@@ -17,7 +17,8 @@ use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
 /// An edge finds the cores of a restored cluster within this time.
 const RECONNECTION_TIME: Duration = Duration::from_secs(40);
 
-/// Tables are uploaded only once a day, so an operator asks for them in between.
+/// Makes the bucket fail for a while. Tables are uploaded only once a day, so an operator sometimes
+/// asks for a backup before, and for a verification afterwards.
 pub(super) async fn fail_bucket(world: &World) {
     if one_in(3) {
         world.trace.fault("a backup is created");
@@ -52,10 +53,11 @@ pub(super) async fn lose_shard(world: &World) {
     let shard = ShardId(one_of(0..world.plan.shards));
     let Some(survivor) = any_of(cores.in_use()) else { return };
     let hit = cores.in_use().filter(|core| core.machine.name != survivor.machine.name || one_in(2));
-    let lives = Vec::from_iter(hit.filter_map(|core| Some((&core.machine, core.machine.life()?))));
+    let lives: Vec<_> =
+        hit.filter_map(|core| Some((&core.machine, core.machine.life()?))).collect();
     world.trace.fault(format_args!(
         "shard {shard} is lost on {:?}",
-        Vec::from_iter(lives.iter().map(|(machine, _)| &machine.name))
+        lives.iter().map(|(machine, _)| &machine.name).collect::<Vec<_>>()
     ));
     world.observed.destructive_faults().has_rebuilt_shards = true;
     for (machine, life) in lives {
@@ -81,7 +83,7 @@ pub(super) async fn lose_shard(world: &World) {
 pub(super) async fn lose_all_cores(world: &World) {
     let cores = &world.cores;
     let _changing = world.changing_members.lock().await;
-    switch_off(world, &Vec::from_iter(&cores.all)).await;
+    switch_off(world, &cores.all.each_ref()).await;
     while one_in(4) {
         world.trace.fault("a core begins a restore, which is repeated on a new disk");
         cores.restore(&cores.all[..1], true).await;
@@ -103,8 +105,8 @@ pub(super) async fn lose_majority(world: &World) {
     }
     pause(1..15_000).await;
     let Some(survivor) = any_of(cores.in_use()) else { return };
-    let others = cores.in_use().filter(|core| core.machine.name != survivor.machine.name);
-    let lost = Vec::from_iter(others);
+    let lost: Vec<_> =
+        cores.in_use().filter(|core| core.machine.name != survivor.machine.name).collect();
     world.observed.destructive_faults().has_lost_unsaved_data |= world.plan.backup_every_s == 0;
     switch_off(world, &lost).await;
     world.trace.fault(format_args!("{} forces a new cluster", survivor.machine.name));
@@ -123,17 +125,19 @@ pub(super) async fn lose_majority(world: &World) {
 /// Takes cores away for good, and lets some time pass.
 async fn switch_off(world: &World, lost: &[&CoreNode]) {
     let _reserved = join_all(lost.iter().map(|core| core.machine.reserved.lock())).await;
-    let names = Vec::from_iter(lost.iter().map(|core| &core.machine.name));
+    let names: Vec<_> = lost.iter().map(|core| &core.machine.name).collect();
     world.trace.fault(format_args!("{names:?} are lost"));
     world.observed.destructive_faults().has_rebuilt_shards = true;
     if lost.len() < world.cores.in_use().count() {
         world.cores.lose_for_good(lost);
     }
-    lost.iter().for_each(|core| core.machine.lose_power());
+    for core in lost {
+        core.machine.lose_power();
+    }
     sleep(fault_time()).await;
 }
 
-/// Often crashes the core that begins the new cluster.
+/// In half of the cases, crashes the core that bootstraps the new cluster.
 async fn interrupt(world: &World, CoreNode { machine, .. }: &CoreNode) {
     if one_in(2) {
         pause(1..1_000).await;

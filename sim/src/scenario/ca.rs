@@ -13,8 +13,8 @@ pub(super) async fn advance(world: &World) {
     }
 }
 
-/// Lost cores may have had the only copies of a new CA. The edges that know it then cannot renew
-/// their certificates until the operator rotates again, as the cores ask.
+/// Rotates the CA again if the lost cores had the only copies of a new CA. The edges that know that
+/// CA cannot renew their certificates until the operator does so, as the cores ask.
 pub(super) async fn replace_if_lost(world: &World) {
     let replace = |core: CoreHandle| async move {
         let ca = &core.control.ca;

@@ -11,7 +11,7 @@ use tributary_store::{StoreHandle, View};
 
 use super::world::World;
 use crate::clock::now_ms;
-use crate::cluster::{CoreNode, EdgeNode, GRACE, Life};
+use crate::cluster::{CoreNode, EdgeNode, GRACE, RunningEdge};
 use crate::invariants::{self, AllowedLosses, Counted, Healed, RECOVERY, Violation};
 use crate::oracle::{HeldMetrics, Tally, in_regions, tally_of};
 use crate::plan::Fault;
@@ -22,9 +22,10 @@ use crate::random::{between, one_in, pause};
 const AFTERMATH: Duration = Duration::from_secs(5);
 /// How long after a restore the rules and their alert are checked again, and then for how long.
 const RULES_PERIOD_MS: i64 = 20_000;
-/// From this latency on, the queries of a rule group can take half of its interval of 2 s.
+/// The network latency from which the queries of a rule group can take half of its interval of 2 s.
 const SLOW_RULES_LATENCY: Duration = Duration::from_millis(50);
-/// Such a group catches up slowly, and tries that for a minute before it skips timestamps.
+/// How long a slow rule group may take to recover. It catches up slowly, and tries that for a
+/// minute before it skips timestamps.
 const SLOW_RULES_RECOVERY: Duration = Duration::from_secs(120);
 
 impl World {
@@ -32,7 +33,9 @@ impl World {
     /// cure whatever is stuck. The final checks see what the faults have left on the disks.
     pub(super) async fn heal(&self) -> Result<(), Violation> {
         self.trace.fault("all faults are over");
-        self.clients.edges.iter().for_each(|edge| edge.clock.step_to(0));
+        for edge in &self.clients.edges {
+            edge.clock.step_to(0);
+        }
         self.clients.calm_down();
         self.cores.finish_rebuilds().await;
         self.cores.settle().await;
@@ -77,9 +80,9 @@ impl World {
             invariants::acked_is_forwarded(edge.region, &edge.destination).await?;
         }
         let registries = || {
-            let of_cores =
+            let core_registries =
                 self.cores.in_use().map(|core| core.handle().cluster.access().tenant_registry());
-            of_cores.chain(lives.iter().map(|life| life.access.tenant_registry())).collect()
+            core_registries.chain(lives.iter().map(|life| life.access.tenant_registry())).collect()
         };
         let promised = self.promised.borrow().clone();
         invariants::registries_agree(registries, &promised).await?;
@@ -163,8 +166,9 @@ impl World {
         )
     }
 
-    /// Restores a copy of the cluster, after a verification has made up for vanished objects.
-    /// Returns a time at which the backup has had all of `held`.
+    /// Checks that a copy of the cluster that is restored from the backup has `held`, after a
+    /// verification has made up for vanished objects. Returns a time at which the backup had all of
+    /// it.
     async fn check_backup(&self, source: &Bucket, held: &Tally) -> Result<i64, Violation> {
         if self.observed.destructive_faults().has_lost_objects {
             self.cores.verify_backup().await;
@@ -177,8 +181,8 @@ impl World {
 
     async fn check_counts(&self, complete_to_ms: i64) -> Result<(), Violation> {
         let oracle = &self.clients.oracle;
-        let stores =
-            Vec::from_iter(self.cores.in_use().map(|core| core.handle().cluster.store().clone()));
+        let stores: Vec<_> =
+            self.cores.in_use().map(|core| core.handle().cluster.store().clone()).collect();
         invariants::replicas_are_alike(&stores).await?;
         // The replicas are alike, so one of each shard stands for all.
         let held = self.check_views(|| Some(replicas(&stores))).await?.expect("all are up");
@@ -250,7 +254,7 @@ impl World {
                 (complete_to_ms, covered, self.observed.acked(*shard))
             })
             .collect();
-        let mut all = Tally::default();
+        let mut total = Tally::default();
         for ((shard, view), (complete_to_ms, covered, acked)) in taken.iter().zip(covered) {
             let content = match view.content().await {
                 Ok(content) => content,
@@ -260,9 +264,9 @@ impl World {
                 Err(_) => return Ok(None),
             };
             let held = tally_of(&content);
-            all.merge(&held);
+            total.merge(&held);
             invariants::closed_is_not_live(&closed, *shard, view)?;
-            let metrics = HeldMetrics::of(&content);
+            let metrics = HeldMetrics::from_content(&content);
             invariants::metrics_were_sent(&metrics, &self.clients.metrics_oracle.borrow())?;
             let destructive_faults = self.observed.destructive_faults();
             if !destructive_faults.may_lack_batches() {
@@ -273,15 +277,15 @@ impl World {
             let covered = in_regions(&covered, |region| destructive_faults.is_safe(region));
             invariants::completeness_covers(*shard, complete_to_ms, &held, &covered)?;
         }
-        invariants::repeats_count_once(&all, &oracle.borrow())?;
-        invariants::at_most_once(&all, &oracle.borrow())?;
-        invariants::refused_leaves_no_trace(&all, &oracle.borrow())?;
-        self.trace.event(format_args!("{} spans are there", all.total().count));
-        Ok(Some(all))
+        invariants::repeats_count_once(&total, &oracle.borrow())?;
+        invariants::at_most_once(&total, &oracle.borrow())?;
+        invariants::refused_leaves_no_trace(&total, &oracle.borrow())?;
+        self.trace.event(format_args!("{} spans are there", total.total().count));
+        Ok(Some(total))
     }
 
     /// Waits until the edge has started.
-    async fn life_of(&self, edge: usize) -> Result<Life, Violation> {
+    async fn life_of(&self, edge: usize) -> Result<RunningEdge, Violation> {
         let began = Instant::now();
         loop {
             self.observed.check()?;
@@ -304,12 +308,12 @@ impl World {
         let remembered = self.clients.remembered_by(edge);
         self.trace.event(format_args!("{region}: {} requests once more", remembered.len()));
         for exporter in remembered {
-            let before = Counted::by(life.handle.metrics());
-            let answer = exporter.send_again(&self.clients, &life).await?;
-            let after = Counted::by(life.handle.metrics());
+            let before = Counted::from_metrics(life.handle.metrics());
+            let response = exporter.send_again(&self.clients, &life).await?;
+            let after = Counted::from_metrics(life.handle.metrics());
             let request = exporter.number();
             if !self.clients.is_damaged(edge) {
-                invariants::memory_survives(request, region, &answer, before, after)?;
+                invariants::memory_survives(request, region, &response, before, after)?;
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use madsim::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::world::World;
-use crate::clients::Habit;
+use crate::clients::ClientBehavior;
 use crate::clock::LONGEST_STEP_S;
 use crate::cluster::{CoreNode, EdgeNode, Machine, Outage};
 use crate::disk::{FINGERPRINTS, JOURNAL, SHARDS, Step, Trouble};
@@ -43,7 +43,7 @@ pub(super) async fn crash_edge(world: &World) {
     // The other edge keeps its journal, so that all invariants hold for its region.
     let is_damaged = world.plan.has(Fault::JournalDamage) && machine.name == world.region_to_damage;
     for _ in 0..if is_damaged { between(0..3) } else { 0 } {
-        if let Some(record) = machine.disk.harm(JOURNAL).await {
+        if let Some(record) = machine.disk.damage(JOURNAL).await {
             world.trace.fault(format_args!("{}: record {record} is damaged", machine.name));
             world.observed.destructive_faults().damaged_edges.insert(machine.name.clone());
         }
@@ -69,10 +69,11 @@ pub(super) async fn crash_core(world: &World) {
 
 pub(super) async fn blackout(world: &World) {
     let machines = world.cores.in_use().map(|core| &core.machine);
-    let hit = Vec::from_iter(
-        machines.filter_map(|machine| Some((machine, machine.reserved.try_lock().ok()?))),
-    );
-    hit.iter().for_each(|(machine, _)| machine.lose_power());
+    let hit: Vec<_> =
+        machines.filter_map(|machine| Some((machine, machine.reserved.try_lock().ok()?))).collect();
+    for (machine, _) in &hit {
+        machine.lose_power();
+    }
     futures::future::join_all(
         hit.iter().map(|(machine, _)| stay_down(world, machine, "blackout".into())),
     )
@@ -105,14 +106,15 @@ pub(super) async fn fail_core_disk(world: &World) {
     fail_disk(world, &core.machine, &folders).await;
 }
 
-/// Afterwards the edge has to accept a request without a restart, unless it is told to stop.
+/// Makes the disk of a random edge fail for a while. Afterwards the edge has to accept a request
+/// without a restart, unless it is told to stop.
 pub(super) async fn fail_edge_disk(world: &World) -> Result<(), Violation> {
     let clients = &world.clients;
     let edge = one_of(0..world.clients.edges.len());
     fail_disk(world, &clients.edges[edge].machine, &["", JOURNAL, JOURNAL, FINGERPRINTS]).await;
     let Some(life) = clients.life(edge) else { return Ok(()) };
     let began = Instant::now();
-    let request = clients.start(edge, Habit::default());
+    let request = clients.start(edge, ClientBehavior::default());
     while clients.life(edge).is_some_and(|now| now.producer == life.producer)
         && !clients.edges[edge].machine.is_stopping()
         && !request.is_acked(clients)

@@ -22,7 +22,10 @@ enum Loss {
 pub(super) async fn resize(world: &World) {
     let cores = &world.cores;
     let _changing = world.changing_members.lock().await;
-    let spare = any_of(cores.all.iter().filter(|core| !core.is_in_use())).filter(|_| one_in(2));
+    let spare = match any_of(cores.all.iter().filter(|core| !core.is_in_use())) {
+        Some(spare) if one_in(2) => Some(spare),
+        _ => None,
+    };
     let core @ CoreNode { machine, setup } = spare.unwrap_or_else(|| one_of(cores.in_use()));
     let name = machine.name.clone();
     if spare.is_some() {
@@ -54,11 +57,13 @@ pub(super) async fn lose(world: &World) {
     let is_settled = world.during_faults(cores.settle()).await.is_some();
     let loss = one_of([Loss::Machine, Loss::Disk, Loss::LastWrites, Loss::Bits]);
     let are_enough = cores.in_use().count() >= if let Loss::Machine = loss { 4 } else { 3 };
-    let (true, Some(life), Ok(_reserved)) =
-        (is_settled && are_enough, machine.life(), machine.reserved.try_lock())
-    else {
+    let life = machine.life();
+    let reserved = machine.reserved.try_lock();
+    if !is_settled || !are_enough {
         return;
-    };
+    }
+    let Some(life) = life else { return };
+    let Ok(_reserved) = reserved else { return };
     world.trace.fault(format_args!("{} loses: {loss:?}", machine.name));
     machine.lose_power();
     if let Loss::LastWrites = loss {
@@ -83,10 +88,10 @@ pub(super) async fn lose(world: &World) {
         Loss::LastWrites => _ = machine.disk.lose_last_writes(LOG).await,
         Loss::Bits => {
             for _ in 0..between(1..10) {
-                machine.disk.harm(LOG).await;
+                machine.disk.damage(LOG).await;
             }
             if one_in(2) {
-                machine.disk.harm_file(one_of(["META", "RULES"])).await;
+                machine.disk.damage_file(one_of(["META", "RULES"])).await;
             }
         }
     }

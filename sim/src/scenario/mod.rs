@@ -56,14 +56,14 @@ pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
 async fn storm(world: &Rc<World>) -> Result<(), Violation> {
     let plan = &world.plan;
     let network = &world.cores.surroundings.network;
-    let clients = spawn_local(world.clients.clone().send_on_and_on());
-    let metrics_clients = spawn_local(world.clients.clone().send_metrics_on_and_on());
+    let clients = spawn_local(world.clients.clone().keep_sending());
+    let metrics_clients = spawn_local(world.clients.clone().keep_sending_metrics());
     *network.loss_percent.lock() = plan.faults.get(&Fault::PacketLoss).copied().unwrap_or(0);
-    let loops = plan
+    let loops: Vec<_> = plan
         .faults
         .iter()
-        .map(|(fault, intensity)| spawn_local(repeat(world.clone(), *fault, *intensity)));
-    let loops = Vec::from_iter(loops);
+        .map(|(fault, intensity)| spawn_local(repeat(world.clone(), *fault, *intensity)))
+        .collect();
     sleep_until(world.calm_at).await;
     clients.abort();
     metrics_clients.abort();
@@ -72,20 +72,23 @@ async fn storm(world: &Rc<World>) -> Result<(), Violation> {
     world.check()
 }
 
-/// Half of these faults hit the evaluator, which has more to lose than the other cores.
+/// Gives one core lasting faults if the plan has them, and checks that the cluster stays live. Half
+/// of them hit the core that evaluates the rules, which has more to lose than the others.
 async fn leave_faults_in_place(world: &World) -> Result<(), Violation> {
     let cores = &world.cores;
     if !world.plan.has(Fault::LastingFaults) || cores.in_use().count() < 3 {
         return Ok(());
     }
-    let evaluator = cores.evaluator().filter(|_| one_in(2));
-    let sick = evaluator.unwrap_or_else(|| one_of(cores.in_use()));
+    let sick = match cores.evaluator() {
+        Some(evaluator) if one_in(2) => evaluator,
+        _ => one_of(cores.in_use()),
+    };
     let is_reverted = one_in(6);
     if is_reverted {
         Box::pin(membership::roll_back(world, sick)).await;
     }
     let count = one_of([1, 1, 1, 2]) - usize::from(is_reverted);
-    let faults = Vec::from_iter((0..count).map(|_| LastingFault::random()));
+    let faults: Vec<_> = (0..count).map(|_| LastingFault::random()).collect();
     invariants::stays_live(cores, &world.clients.edges, sick, &faults, async {}).await?;
     invariants::no_divergence_is_reported(cores).await
 }
@@ -108,7 +111,8 @@ async fn repeat(world: Rc<World>, fault: Fault, intensity: u64) {
     }
 }
 
-/// Often a fault comes early, in order to hit the recovery from another one.
+/// Waits for a random time until the next fault is due. Often that is early, in order to hit the
+/// recovery from another fault.
 async fn await_next_fault(world: &World, longest_pause_ms: u64) {
     let during_recovery = async {
         pause(0..longest_pause_ms / 3).await;
@@ -145,7 +149,7 @@ async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
         Fault::Disasters => backups::lose_all_cores(world).await,
         Fault::MajorityLosses => backups::lose_majority(world).await,
         Fault::ObjectLosses => backups::lose_object(world).await,
-        // These last for the whole run, or come after it.
+        // These last for the whole scenario, or come after it.
         Fault::PacketLoss | Fault::ShortCertificates | Fault::Rules | Fault::LastingFaults => {}
     }
     Ok(())

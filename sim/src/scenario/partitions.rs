@@ -5,7 +5,8 @@ use tokio::time::sleep;
 use super::world::World;
 use crate::random::{between, fault_time, one_in, one_of};
 
-/// The edge has to go on over TCP, so this is no fault that has to end.
+/// Blocks or allows UDP for a random edge. The edge has to go on over TCP, so this fault need not
+/// end.
 pub(super) async fn block_udp(world: &World) {
     let edge = &one_of(&world.clients.edges).machine;
     let is_blocked = !one_in(3);
@@ -17,9 +18,9 @@ pub(super) async fn block_udp(world: &World) {
 
 pub(super) async fn partition(world: &World) {
     let cores = world.cores.in_use().map(|core| (&core.machine.name, core.machine.ip));
-    let nodes = Vec::from_iter(
-        cores.chain(world.clients.edges.iter().map(|edge| (&edge.machine.name, edge.machine.ip))),
-    );
+    let nodes: Vec<_> = cores
+        .chain(world.clients.edges.iter().map(|edge| (&edge.machine.name, edge.machine.ip)))
+        .collect();
     let first = one_of(&nodes);
     let shape = between(0..4);
     let (side, mut others): (Vec<_>, Vec<_>) =
@@ -32,14 +33,18 @@ pub(super) async fn partition(world: &World) {
     };
     let blocked = &world.cores.surroundings.network.blocked;
     let time = fault_time();
-    for ((_, own), (_, other)) in
-        side.iter().flat_map(|own| others.iter().map(move |other| (*own, *other)))
-    {
-        blocked.lock().extend((!sends).then_some((own, other)));
-        blocked.lock().extend((!receives).then_some((other, own)));
+    for (_, own) in &side {
+        for (_, other) in &others {
+            if !sends {
+                blocked.lock().push((*own, *other));
+            }
+            if !receives {
+                blocked.lock().push((*other, *own));
+            }
+        }
     }
     let [side, others] =
-        [side, others].map(|nodes| Vec::from_iter(nodes.into_iter().map(|(name, _)| name)));
+        [side, others].map(|nodes| nodes.into_iter().map(|(name, _)| name).collect::<Vec<_>>());
     world.trace.fault(format_args!("{side:?} {verb} {others:?} for {time:?}"));
     sleep(time).await;
     blocked.lock().clear();

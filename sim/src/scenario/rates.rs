@@ -12,7 +12,8 @@ use crate::random::{between, one_of};
 const TENANTS: [&str; 3] = ["default", "shop", CROWDED];
 
 impl World {
-    /// This deletes data, so it has to come after all other checks of the counts.
+    /// Checks the rates, deletes some data, and checks them again. So it has to come after all
+    /// other checks of the counts.
     pub(super) async fn check_rates(
         &self,
         stores: &[StoreHandle],
@@ -20,8 +21,8 @@ impl World {
         allowed_losses: &AllowedLosses,
         complete_to_ms: i64,
     ) -> Result<(), Violation> {
-        let regions =
-            Vec::from_iter(self.regions().filter(|region| allowed_losses.is_intact(region)));
+        let regions: Vec<_> =
+            self.regions().filter(|region| allowed_losses.is_intact(region)).collect();
         let mut expected = ExpectedRates::new(exact, &regions, complete_to_ms);
         self.ask_for_rates(&expected).await?;
 

@@ -28,8 +28,8 @@ pub(super) async fn change(world: &World) -> Result<(), Violation> {
         _ => (Entry::Key(Fingerprint::of(name)), true),
     };
     world.promised.borrow_mut().remove(&entry);
-    let answer = world.cores.call(|core| apply(core, entry.clone(), adds)).await;
-    match answer {
+    let response = world.cores.call(|core| apply(core, entry.clone(), adds)).await;
+    match response {
         Some(Ok(exists)) if exists == adds => _ = world.promised.borrow_mut().insert(entry, exists),
         Some(Err(ControlError::Unavailable(_) | ControlError::Rules(_))) | None => {}
         Some(wrong) => {
@@ -42,7 +42,8 @@ pub(super) async fn change(world: &World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Returns whether the entry exists on this core afterwards.
+/// Adds or deletes a tenant or an API key through a core. Returns whether it exists on this core
+/// afterwards.
 async fn apply(
     CoreHandle { control, cluster, .. }: CoreHandle,
     entry: Entry,
@@ -67,7 +68,7 @@ async fn apply(
     Ok(entry.is_in(&cluster.access().tenant_registry()))
 }
 
-/// Several operators change the same revision of a tenant, and at most one may succeed.
+/// Lets three operators change the same revision of a tenant, and checks that at most one succeeds.
 async fn compete(world: &World) -> Result<(), Violation> {
     let read =
         world.cores.call(|core| async move { core.control.tenants.get("contested").ok() }).await;
@@ -80,8 +81,8 @@ async fn compete(world: &World) -> Result<(), Violation> {
             .apply(Tenant::new("contested").expect("a valid name"), spec, false)
             .await
     };
-    match join_all((0..3).map(|_| world.cores.call(write))).await.iter().flatten().flatten().count()
-    {
+    let responses = join_all((0..3).map(|_| world.cores.call(write))).await;
+    match responses.iter().flatten().flatten().count() {
         0 | 1 => Ok(()),
         winners => violated(NAME, format!("{winners} operators have changed revision {revision}")),
     }

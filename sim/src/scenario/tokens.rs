@@ -50,24 +50,24 @@ pub(super) async fn race(world: &World) -> Result<(), Violation> {
         }
     }
     let keys = [(); 4].map(|()| NodeKey::generate());
-    let answers =
+    let responses =
         join_all(keys.iter().map(|key| join(world, key, &secret, kind == Token::ForOtherRole)))
             .await;
-    let admitted = answers.iter().flatten().flatten().count() as u32;
-    let denied = answers
+    let admitted = responses.iter().flatten().flatten().count() as u32;
+    let denied = responses
         .iter()
         .flatten()
-        .filter(|answer| answer.as_ref().is_err_and(ControlError::is_denial))
+        .filter(|response| response.as_ref().is_err_and(ControlError::is_denial))
         .count() as u32;
     let allowed = if kind == Token::Valid { uses_left } else { 0 };
     if admitted > allowed || denied > keys.len() as u32 - allowed {
         return violated(
             NAME,
-            format!("a token that is {kind:?} and has {uses_left} uses gives {answers:?}"),
+            format!("a token that is {kind:?} and has {uses_left} uses gives {responses:?}"),
         );
     }
-    for (key, answer) in keys.iter().zip(answers) {
-        if let Some(Ok(credentials)) = answer {
+    for (key, response) in keys.iter().zip(responses) {
+        if let Some(Ok(credentials)) = response {
             renew_and_remove(world, key, credentials).await?;
         }
     }
@@ -90,8 +90,8 @@ async fn join(
     world.cores.call(|core| async move { core.control.registrations.join(request).await }).await
 }
 
-/// Any core renews the certificate of a registered edge. The core that has removed the edge does
-/// not.
+/// Checks that any core renews the certificate of a registered edge. Then it removes the edge, and
+/// checks that the core no longer does.
 async fn renew_and_remove(
     world: &World,
     key: &NodeKey,

@@ -84,8 +84,8 @@ impl Rollout<'_> {
             // The handler refuses a node that is not registered.
             core.cluster.metadata().registrations.nodes.get(&node)?;
             let before = core.cluster.membership();
-            let answer = core.control.upgrades.acquire_lock(node, release).await;
-            matches!(answer, Ok(None)).then(|| [before, core.cluster.membership()])
+            let response = core.control.upgrades.acquire_lock(node, release).await;
+            matches!(response, Ok(None)).then(|| [before, core.cluster.membership()])
         });
         let Some([before, after]) = granted.await.flatten() else { return Ok(false) };
         let is_member = |name: &str| {

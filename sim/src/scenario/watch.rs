@@ -12,7 +12,8 @@ use crate::random::{one_in, one_of, pause};
 
 /// How long a shard may stay unreadable after a fault of its disk.
 const DISK_AFTERMATH: Duration = Duration::from_secs(20);
-/// A core that is paused or partitioned must not hold up the queries to the others.
+/// How long to wait for a core's answers. A core that is paused or partitioned must not hold up the
+/// queries to the others.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl World {
@@ -35,8 +36,10 @@ impl World {
     /// Checks the answers of random cores until one is wrong.
     pub(super) async fn keep_querying(&self) -> Result<(), Violation> {
         while !self.is_deleting.get() {
-            let answers = timeout(QUERY_TIMEOUT, self.cores.call(Answers::of)).await;
-            if let Some(answers) = answers.ok().flatten().filter(|_| !self.is_deleting.get()) {
+            let answers = timeout(QUERY_TIMEOUT, self.cores.call(Answers::from_core)).await;
+            if let Ok(Some(answers)) = answers
+                && !self.is_deleting.get()
+            {
                 let is_safe = |region: &str| self.observed.destructive_faults().is_safe(region);
                 self.note_excuses();
                 let excuses = self.excuses.borrow();
@@ -49,11 +52,12 @@ impl World {
     }
 
     fn note_excuses(&self) {
-        let running = self.cores.in_use().filter_map(|core| core.machine.life());
-        running.for_each(|core| self.excuses.borrow_mut().note(&core));
+        for core in self.cores.in_use().filter_map(|core| core.machine.life()) {
+            self.excuses.borrow_mut().note(&core);
+        }
     }
 
-    /// No verification finds a problem, unless objects have vanished.
+    /// Checks that no verification of the backup has found a problem, unless objects have vanished.
     fn check_verification(&self) -> Result<(), Violation> {
         for core in self.cores.in_use().filter_map(|core| core.machine.life()) {
             if let Some(problem) = core.cluster.metadata().backup.verification.problems.first()
@@ -65,7 +69,8 @@ impl World {
         Ok(())
     }
 
-    /// A core whose disk has failed may have been unable to save a version.
+    /// Checks that no core's tenant registry goes back to an older version. A core whose disk has
+    /// failed is exempt, since it may have been unable to save a version.
     fn check_registry_versions(&self, began: Instant) -> Result<(), Violation> {
         let machines = self.cores.all.iter().map(|core| &core.machine);
         let sound = machines.filter(|machine| !machine.disk.was_troubled_since(began));
@@ -83,8 +88,9 @@ impl World {
         Ok(())
     }
 
-    /// A view that has all which its shard has acknowledged. With several cores, one may not yet
-    /// have applied that, and a shard that was rebuilt first has to get it from the edges again.
+    /// Returns a view of a shard if it is sure to have everything that the shard has acknowledged.
+    /// With several cores, one may not yet have applied that, and a shard that was rebuilt first
+    /// has to get it from the edges again.
     fn view_of_single_core(&self, shard: ShardId) -> Option<View> {
         let machine = &self.cores.all[0].machine;
         let cluster = machine.life()?.cluster;
@@ -92,6 +98,7 @@ impl World {
         let has_all = cluster.is_alone()
             && cluster.membership().timeline_of(shard.0) == Timeline::default()
             && !machine.disk.was_troubled_since(lately);
-        cluster.store().view(shard).filter(|_| has_all)
+        let view = cluster.store().view(shard);
+        if has_all { view } else { None }
     }
 }

@@ -15,7 +15,7 @@ use tributary_rules::{Author, FileChange};
 use crate::clients::Clients;
 use crate::clock::now_ms;
 use crate::cluster::{Cores, EdgeNode, Exit};
-use crate::invariants::{Entry, Excuses, Observed, RULE_OF_MARKERS, Violation, violated};
+use crate::invariants::{Entry, Excuses, MARKER_RULES, Observed, Violation, violated};
 use crate::oracle::CROWDED;
 use crate::plan::{Fault, Plan};
 use crate::random::{one_in, one_of};
@@ -33,13 +33,14 @@ pub(super) struct World {
     pub(super) observed: Observed,
     pub(super) cores: Cores,
     pub(super) clients: Rc<Clients>,
-    /// When the faults have begun, and from when on no new one begins.
+    /// The time at which the faults have begun.
     pub(super) began_ms: i64,
+    /// The time from which no new fault begins.
     pub(super) calm_at: Instant,
     /// Whether each tenant and API key must exist. One whose last change had no response is not
     /// listed.
     pub(super) promised: RefCell<BTreeMap<Entry, bool>>,
-    /// Held while cores are added, drained or lost.
+    /// A lock that is held while cores are added, drained or lost.
     pub(super) changing_members: Mutex<()>,
     /// The last version of the tenant registry that each core has had.
     pub(super) registry_versions: RefCell<BTreeMap<u64, u64>>,
@@ -130,27 +131,32 @@ impl World {
             .map(|group| (group.shard, group.replicas.len(), group.is_moving, &group.shortage));
         format!(
             "started: {:?}; members: {:?}; Raft groups with replicas, moves and shortages: {:?}",
-            Vec::from_iter(machines),
-            Vec::from_iter(cores),
-            Vec::from_iter(groups)
+            machines.collect::<Vec<_>>(),
+            cores.collect::<Vec<_>>(),
+            groups.collect::<Vec<_>>()
         )
     }
 }
 
 /// Gives the tenant [`CROWDED`] so few groups that most of its spans count in overflow groups.
 async fn limit_groups(cores: &Cores) {
-    let apply = |core: CoreHandle| async move {
-        let limits = Limits { label_sets: Some(8), ..Limits::default() };
-        let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
-        core.control.tenants.apply(Tenant::new(CROWDED).expect("a valid name"), spec, false).await
-    };
-    cores.retry(apply).await;
+    cores
+        .retry(|core: CoreHandle| async move {
+            let limits = Limits { label_sets: Some(8), ..Limits::default() };
+            let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
+            core.control
+                .tenants
+                .apply(Tenant::new(CROWDED).expect("a valid name"), spec, false)
+                .await
+        })
+        .await;
 }
 
 async fn record_markers(cores: &Cores) {
-    let apply = |core: CoreHandle| async move {
-        let file = FileChange { name: "markers.yml".into(), text: RULE_OF_MARKERS.into() };
-        core.rules.apply(&Tenant::default(), Author::Operator, vec![file]).await
-    };
-    cores.retry(apply).await;
+    cores
+        .retry(|core: CoreHandle| async move {
+            let file = FileChange { name: "markers.yml".into(), text: MARKER_RULES.into() };
+            core.rules.apply(&Tenant::default(), Author::Operator, vec![file]).await
+        })
+        .await;
 }

@@ -54,7 +54,9 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
             .is_some_and(|problem| problem.contains("was restored elsewhere"))
     );
 
-    cores.all[..3].iter().for_each(|core| core.machine.lose_power());
+    for core in &cores.all[..3] {
+        core.machine.lose_power();
+    }
     old.is_refused("removed from its cluster").await;
     assert!(new.iter().all(|core| !matches!(core.machine.exit(), Some(Exit::Failed(_)))));
 }

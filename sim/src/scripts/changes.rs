@@ -83,7 +83,9 @@ pub(super) async fn all_cores_get_new_addresses_at_once(cores: &Cores) {
         core.setup.config.lock().address.set_port(7000);
     }
     cores.update_peers();
-    cores.in_use().for_each(|core| core.machine.come_up());
+    for core in cores.in_use() {
+        core.machine.come_up();
+    }
     cores.send(4..=4).await;
     cores.agree_on(4).await;
     cores

@@ -30,7 +30,9 @@ pub(super) async fn a_stop_keeps_the_entries_that_a_member_lacks(cores: &Cores) 
     for core in [first, third] {
         core.machine.go_down(Outage::Stop).await;
     }
-    cores.in_use().for_each(|core| core.machine.come_up());
+    for core in cores.in_use() {
+        core.machine.come_up();
+    }
     cores.agree_on(6).await;
     assert_eq!(second.metric("tributary_raft_copies_total"), 0.0);
 }
@@ -66,13 +68,13 @@ pub(super) async fn a_copy_keeps_to_its_rate(cores: &Cores) {
 }
 
 pub(super) async fn the_leaders_share_an_aggregation_unless_they_fail(cores: &Cores) {
-    let all = "sum(llm_traces_span_metrics_calls_total @ 100)";
+    let query = "sum(llm_traces_span_metrics_calls_total @ 100)";
     let before = cores.requests("ReadShards");
-    assert_eq!(cores.total(all).await, Some(u64::from(3 * SHARDS)));
+    assert_eq!(cores.total(query).await, Some(u64::from(3 * SHARDS)));
     assert!(cores.requests("ReadShards") > before);
     cores.lose(|_, request| matches!(request, RequestKind::ReadShards(_)) && one_in(2));
     for _ in 0..20 {
-        assert_eq!(cores.total(all).await, Some(u64::from(3 * SHARDS)));
+        assert_eq!(cores.total(query).await, Some(u64::from(3 * SHARDS)));
     }
 }
 

@@ -21,7 +21,7 @@ const SCRAPE_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn a_flush_for_many_shards_takes_a_few_requests(cores: &Cores) {
     let edge = EdgeNode::start(1, "north", cores).await;
     let proposals = || cores.requests("Propose") + cores.requests("ProposeBundle");
-    let services = Vec::from_iter((0..500).map(|number| format!("service-{number}")));
+    let services: Vec<_> = (0..500).map(|number| format!("service-{number}")).collect();
     let mut before = 0;
     for round in 1..=2 {
         before = proposals();
@@ -70,9 +70,13 @@ pub(super) async fn one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed
         sleep(Duration::from_secs(50)).await;
         stored_server(cores).await;
         // Each edge now elects by itself, so for a while the samples of both servers are stored.
-        cores.in_use().for_each(|core| core.machine.lose_power());
+        for core in cores.in_use() {
+            core.machine.lose_power();
+        }
         pause(20_000..50_000).await;
-        cores.in_use().for_each(|core| core.machine.come_up());
+        for core in cores.in_use() {
+            core.machine.come_up();
+        }
         sleep(Duration::from_secs(75)).await;
         assert!(longest_gap_ms(cores).await <= 6_000);
 
@@ -104,7 +108,7 @@ async fn start_two_edges(cores: &Cores) -> [EdgeNode; 2] {
     [EdgeNode::start(1, "north", cores).await, EdgeNode::start(3, "south", cores).await]
 }
 
-/// The value of the sample is the number of the server.
+/// Writes a sample as one server of an HA pair. Its value is the number of the server.
 async fn write_sample(edge: &EdgeNode, server: usize) {
     let replica = server.to_string();
     let labels = [(METRIC_NAME, "server"), ("cluster", "pair"), ("__replica__", &replica)];
@@ -114,7 +118,7 @@ async fn write_sample(edge: &EdgeNode, server: usize) {
 /// The only server that has samples in the last half minute.
 async fn stored_server(cores: &Cores) -> usize {
     let samples = samples(cores, "server[30s]").await;
-    let servers = BTreeSet::from_iter(samples.iter().map(|(_, value)| *value as usize));
+    let servers: BTreeSet<_> = samples.iter().map(|(_, value)| *value as usize).collect();
     assert_eq!(servers.len(), 1, "{samples:?}");
     samples[0].1 as usize
 }

@@ -21,9 +21,13 @@ pub(super) async fn a_leader_that_lost_the_end_of_its_log_does_not_lead_on(cores
     cores.send(4..=6).await;
     cores.agree_on(6).await;
     cores.surroundings.observed.raft.forget(first.id());
-    cores.in_use().for_each(|core| core.machine.lose_power());
+    for core in cores.in_use() {
+        core.machine.lose_power();
+    }
     first.replace_log(earlier).await;
-    cores.in_use().for_each(|core| core.machine.come_up());
+    for core in cores.in_use() {
+        core.machine.come_up();
+    }
     cores.send(7..=7).await;
     cores.agree_on(7).await;
 }
@@ -35,7 +39,7 @@ pub(super) async fn flipped_bits_cost_no_replica(cores: &Cores) {
     // The last checkpoint contains the damaged entry, so no copy is needed.
     second.machine.go_down(Outage::Stop).await;
     let mut log = second.log().await;
-    let producers = Vec::from_iter((0..log.len()).filter(|at| log[*at..].starts_with(&[1; 24])));
+    let producers: Vec<_> = (0..log.len()).filter(|at| log[*at..].starts_with(&[1; 24])).collect();
     log[producers[producers.len() / 2]] ^= 4;
     second.replace_log(log).await;
     second.start().await;
@@ -46,7 +50,7 @@ pub(super) async fn flipped_bits_cost_no_replica(cores: &Cores) {
     let mut log = second.log().await;
     log[100..4096].fill(0xaa);
     second.replace_log(log).await;
-    second.machine.disk.harm_file("META").await;
+    second.machine.disk.damage_file("META").await;
     second.start().await;
     cores.send(41..=41).await;
     cores.agree_on(41).await;
@@ -124,7 +128,7 @@ pub(super) async fn an_edge_delivers_to_the_other_shards_while_one_has_no_quorum
     let producer = edge.machine.life().expect("it runs").producer;
     let later_ms = now_ms() + 60_000;
     let has_watermark = |view: &View| {
-        view.completeness().live.iter().any(|(of, ms)| *of == producer && *ms > later_ms)
+        view.completeness().live.iter().any(|(id, ms)| *id == producer && *ms > later_ms)
     };
     until(|| {
         let views = first.handle().cluster.store().views();

@@ -90,7 +90,9 @@ pub(super) async fn an_edge_that_reaches_only_a_slow_core_is_served(cores: &Core
 pub(super) async fn equally_slow_disks_move_no_leadership(cores: &Cores) {
     let [first, ..] = &cores.all;
     let changes = first.metric(LEADER_CHANGES);
-    cores.in_use().for_each(|core| *core.machine.disk.slowness_ms.lock() = 1_000);
+    for core in cores.in_use() {
+        *core.machine.disk.slowness_ms.lock() = 1_000;
+    }
     for seq in 4..60 {
         cores.send(seq..=seq).await;
         assert!(cores.in_use().all(|core| !core.handle().cluster.should_shed_work()));

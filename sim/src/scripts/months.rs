@@ -59,16 +59,18 @@ pub(super) async fn months_pass_and_the_backup_has_what_has_not_expired(cores: &
     assert!(objects.last() < Some(&(halfway * 3 / 2)), "the bucket keeps growing: {objects:?}");
 
     sleep(Duration::from_secs(90)).await;
-    let all = "sum(increase(llm_traces_span_metrics_calls_total[100d]))";
-    let kept = cores.total(all).await.expect("the cores run");
+    let query = "sum(increase(llm_traces_span_metrics_calls_total[100d]))";
+    let kept = cores.total(query).await.expect("the cores run");
     // Data expires by whole days.
     assert!((KEPT_DAYS - 1..=KEPT_DAYS + 1).contains(&kept), "{kept} days are kept");
     assert_eq!(cores.verify_backup().await, Vec::<String>::new());
 
     cores.await_backup().await;
-    cores.in_use().for_each(|core| core.machine.lose_power());
+    for core in cores.in_use() {
+        core.machine.lose_power();
+    }
     cores.restore(&cores.all[3..4], true).await;
     edge.send_span("restored").await;
     timeout(PATIENCE, cores.await_calls("restored", 1)).await.expect("the edge finds the new core");
-    assert_eq!(cores.total(all).await, Some(kept + 1));
+    assert_eq!(cores.total(query).await, Some(kept + 1));
 }

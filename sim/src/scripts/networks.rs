@@ -1,4 +1,4 @@
-//! An edge behind a firewall or on a long line.
+//! An edge behind a firewall or on a high-latency link.
 
 use std::time::Duration;
 
@@ -36,7 +36,8 @@ pub(super) async fn a_backlog_takes_few_round_trips_over_tcp(cores: &Cores) {
     catch_up(cores, Transport::Tcp, 0).await;
 }
 
-/// The outage leaves a batch for about each second. One for each round trip would take minutes.
+/// Checks that an edge delivers the backlog of an outage within 20 s. The outage leaves a batch for
+/// about each second, so one batch for each round trip would take minutes.
 async fn catch_up(cores: &Cores, transport: Transport, clock_ahead_ms: i64) {
     let edge = EdgeNode::start(1, "north", cores).await;
     let network = &cores.surroundings.network;

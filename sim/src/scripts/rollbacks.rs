@@ -41,8 +41,14 @@ pub(super) async fn a_reverted_core_cannot_undo_a_change(cores: &Cores) {
     cores.agree_on(6).await;
     until(|| cores.in_use().all(|core| has_tenant(core, "shop"))).await;
     cores.await_status(|status| status.health().level == HealthLevel::Healthy).await;
-    let tells_of_it = |warning: &String| warning.contains("find out what has reverted the disk");
-    cores.await_status(|status| status.warnings.iter().any(tells_of_it)).await;
+    cores
+        .await_status(|status| {
+            status
+                .warnings
+                .iter()
+                .any(|warning: &String| warning.contains("find out what has reverted the disk"))
+        })
+        .await;
 }
 
 /// The first core of a cluster has no peers in its configuration, so only the heartbeats of the
@@ -78,9 +84,13 @@ pub(super) async fn cores_that_are_all_reverted_go_on(cores: &Cores) {
         cores.settle().await;
         sleep(MARK_TIME).await;
     }
-    cores.in_use().for_each(|core| core.machine.lose_power());
+    for core in cores.in_use() {
+        core.machine.lose_power();
+    }
     cores.surroundings.observed.raft.forget_all();
-    cores.in_use().zip(&snapshots).for_each(|(core, snapshot)| cores.revert(core, snapshot));
+    for (core, snapshot) in cores.in_use().zip(&snapshots) {
+        cores.revert(core, snapshot);
+    }
     cores.send(4..=4).await;
     cores.agree_on(4).await;
     cores.await_status(|status| status.health().level == HealthLevel::Healthy).await;
@@ -99,8 +109,14 @@ pub(super) async fn replicas_that_differ_are_reported(cores: &Cores) {
     disk.replace("META", checkpoint.encode()).await.expect("the disk is sound");
     odd.start().await;
 
-    let blames_it = |warning: &String| warning.starts_with("replicas of core-2 differ");
-    cores.await_status(|status| status.warnings.iter().any(blames_it)).await;
+    cores
+        .await_status(|status| {
+            status
+                .warnings
+                .iter()
+                .any(|warning: &String| warning.starts_with("replicas of core-2 differ"))
+        })
+        .await;
     cores.await_status(|status| status.health().level == HealthLevel::Unhealthy).await;
     cores.add(odd).await;
     cores.await_status(|status| status.health().level == HealthLevel::Healthy).await;

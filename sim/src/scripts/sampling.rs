@@ -46,8 +46,8 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
     until(|| edges.iter().all(has_tenant)).await;
 
     // Each trace has one span on each edge, and says which of these fail.
-    let traces =
-        Vec::from_iter((0..150).map(|_| (random::<[u8; 16]>(), [(); 3].map(|()| one_in(10)))));
+    let traces: Vec<_> =
+        (0..150).map(|_| (random::<[u8; 16]>(), [(); 3].map(|()| one_in(10)))).collect();
     let sends = traces.iter().flat_map(|(trace, failures)| {
         edges.iter().zip(failures).map(|(edge, fails)| send(edge, tenant, *trace, *fails))
     });
@@ -75,12 +75,14 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
 
     let kept =
         traces.iter().filter(|(trace, failures)| trace[9] >= 0xc0 || failures.contains(&true));
-    let kept = BTreeSet::from_iter(kept.map(|(trace, _)| trace.to_vec()));
+    let kept: BTreeSet<_> = kept.map(|(trace, _)| trace.to_vec()).collect();
     for edge in &edges {
         let arrived = || {
-            BTreeSet::from_iter(
-                edge.destination.received_spans().into_iter().map(|span| span.trace_id),
-            )
+            edge.destination
+                .received_spans()
+                .into_iter()
+                .map(|span| span.trace_id)
+                .collect::<BTreeSet<_>>()
         };
         while !arrived().is_superset(&kept) {
             sleep(Duration::from_secs(1)).await;

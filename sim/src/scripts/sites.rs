@@ -14,7 +14,7 @@ use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, TimeRange};
 
 use super::steps::until;
 use crate::clock::now_ms;
-use crate::cluster::{Cores, EdgeNode, Life};
+use crate::cluster::{Cores, EdgeNode, RunningEdge};
 use crate::random::{between, one_in, one_of, pause};
 use crate::traffic::plain_request;
 
@@ -54,7 +54,9 @@ pub(super) async fn random_partitions_disturb_no_other_site_and_the_past_heals(c
             .await;
         cores.surroundings.network.blocked.lock().clear();
         pause(0..40_000).await;
-        if let Some(evaluator) = cores.evaluator().filter(|_| one_in(2)) {
+        if let Some(evaluator) = cores.evaluator()
+            && one_in(2)
+        {
             evaluator.machine.lose_power();
             evaluator.machine.come_up();
         }
@@ -142,11 +144,12 @@ pub(super) async fn a_local_copy_fails_alone_and_applies_deletes(cores: &Cores) 
         series: matchers,
         range: TimeRange { from_ms: i64::MIN, to_ms: i64::MAX },
     };
-    let log = |core: CoreHandle| {
-        let request = request.clone();
-        async move { core.cluster.log_delete(&request).await }
-    };
-    cores.retry(log).await;
+    cores
+        .retry(|core: CoreHandle| {
+            let request = request.clone();
+            async move { core.cluster.log_delete(&request).await }
+        })
+        .await;
     edge.machine.stop();
     edge.machine.await_exit().await;
     edge.machine.come_up();
@@ -171,7 +174,7 @@ pub(super) async fn a_local_copy_fails_alone_and_applies_deletes(cores: &Cores) 
     }
 }
 
-/// A span that the edge does not take is not sent again.
+/// Sends a span each second for ever. A span that the edge does not accept is not sent again.
 async fn send_each_second(edge: &EdgeNode, service: impl Fn() -> &'static str) -> Infallible {
     loop {
         let body = plain_request(&[service().into()]);
@@ -184,8 +187,12 @@ async fn send_each_second(edge: &EdgeNode, service: impl Fn() -> &'static str) -
 fn cut_off(cores: &Cores, edge: &EdgeNode, is_mute: bool, is_deaf: bool) {
     let mut blocked = cores.surroundings.network.blocked.lock();
     for core in cores.in_use() {
-        blocked.extend(is_mute.then_some((edge.machine.ip, core.machine.ip)));
-        blocked.extend(is_deaf.then_some((core.machine.ip, edge.machine.ip)));
+        if is_mute {
+            blocked.push((edge.machine.ip, core.machine.ip));
+        }
+        if is_deaf {
+            blocked.push((core.machine.ip, edge.machine.ip));
+        }
     }
 }
 
@@ -219,7 +226,8 @@ async fn stays_fresh(cores: &Cores, EdgeNode { region, .. }: &EdgeNode) {
     }
 }
 
-/// The points of each service, every ten seconds. It fails if there is a warning.
+/// Returns the points of each series of a range query, every ten seconds. It fails if there is a
+/// warning.
 async fn values(
     core: CoreHandle,
     query: String,
@@ -232,7 +240,7 @@ async fn values(
     let steps = Steps { start: start_ms, end: end_ms, step: 10_000 };
     let answer = engine.range(&core.series, &tenant, &query, steps, &params);
     match answer.await.ok().filter(|answer| answer.warnings.is_empty()).map(|answer| answer.value) {
-        Some(Value::Matrix(all)) => Ok(all.into_iter().map(|series| series.points).collect()),
+        Some(Value::Matrix(matrix)) => Ok(matrix.into_iter().map(|series| series.points).collect()),
         _ => Err(()),
     }
 }
@@ -246,10 +254,11 @@ async fn await_local_services(edge: &EdgeNode, count: u32) {
 /// The number of series that the local copy has of the services which match a pattern.
 async fn local_count(edge: &EdgeNode, services: &str) -> Option<f64> {
     let query = format!("count({CALLS}{{service_name=~'{services}'}})");
-    let ask = |life: Life| async move {
-        let core = life.copy.borrow().core.clone()?;
-        let found = values(core, query, now_ms(), now_ms()).await.ok()?;
-        Some(found.first()?[0].1)
-    };
-    edge.machine.call(ask).await?
+    edge.machine
+        .call(|life: RunningEdge| async move {
+            let core = life.copy.borrow().core.clone()?;
+            let found = values(core, query, now_ms(), now_ms()).await.ok()?;
+            Some(found.first()?[0].1)
+        })
+        .await?
 }

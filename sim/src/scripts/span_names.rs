@@ -41,7 +41,7 @@ pub(super) async fn templates_are_learned_although_the_leader_and_an_edge_lose_p
             .services_with_templates(&Tenant::default())
             .map(|(_, own)| own.clone())
             .collect::<Vec<_>>();
-        Vec::from_iter(services.iter().flat_map(|own| own.by_text.keys().cloned()))
+        services.iter().flat_map(|own| own.by_text.keys().cloned()).collect::<Vec<_>>()
     };
     let has_learned = |edge| has_registry(edge, |registry| !templates(registry).is_empty());
     let sent = Cell::new(0);
@@ -107,11 +107,12 @@ pub(super) async fn a_service_at_the_limit_costs_no_other_one_a_name_and_nor_doe
 }
 
 async fn limit(cores: &Cores, limits: Limits) {
-    let apply = |core: CoreHandle| async move {
-        let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
-        core.control.tenants.apply(Tenant::default(), spec, false).await
-    };
-    cores.retry(apply).await;
+    cores
+        .retry(|core: CoreHandle| async move {
+            let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
+            core.control.tenants.apply(Tenant::default(), spec, false).await
+        })
+        .await;
 }
 
 fn has_registry(edge: &EdgeNode, is_wanted: impl Fn(&TenantRegistry) -> bool) -> bool {

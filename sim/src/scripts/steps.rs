@@ -17,7 +17,7 @@ use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
 use tributary_store::StoreHandle;
 
 use crate::clock::now_ms;
-use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, Life, RequestFilter};
+use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, RequestFilter, RunningEdge};
 use crate::invariants;
 use crate::traffic::plain_request;
 
@@ -74,8 +74,8 @@ impl Cores {
     /// Waits until the cluster is healthy, and all replicas are equal and end with the batch `seq`.
     pub(super) async fn agree_on(&self, seq: u64) {
         self.settle().await;
-        let stores =
-            Vec::from_iter(self.in_use().map(|core| core.handle().cluster.store().clone()));
+        let stores: Vec<_> =
+            self.in_use().map(|core| core.handle().cluster.store().clone()).collect();
         until(|| {
             stores
                 .iter()
@@ -114,7 +114,8 @@ impl Cores {
         self.await_total(&query, calls).await;
     }
 
-    /// Each query goes to any core, whose replicas may lag a little.
+    /// Waits until the results of a query add up to `total`. Each attempt goes to any core, whose
+    /// replicas may lag a little.
     pub(super) async fn await_total(&self, query: &str, total: u64) {
         while self.total(query).await != Some(total) {
             sleep(Duration::from_secs(1)).await;
@@ -138,7 +139,8 @@ impl EdgeNode {
             body: encode_write_request(&[series], Version::Two).into(),
             memory: Box::new(()),
         };
-        let write = |life: Life| async move { life.remote_write.write(request).await.is_ok() };
+        let write =
+            |life: RunningEdge| async move { life.remote_write.write(request).await.is_ok() };
         self.machine.call(write).await == Some(true)
     }
 }

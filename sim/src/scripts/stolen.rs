@@ -53,11 +53,15 @@ pub(super) async fn a_narrowed_scope_drops_only_rows_outside_it_and_records_them
     edge.send_span("cart").await;
     cores.await_calls("cart", 1).await;
     // The cores apply batches, and the edge sends them again after its scope has changed.
-    let deafen = |core: &crate::cluster::CoreNode| (core.machine.ip, edge.machine.ip);
     let branch = Tenant::new("branch").expect("valid");
     for round in 0..30 {
         if round == between(5..15) || round == 15 {
-            cores.surroundings.network.blocked.lock().extend(cores.in_use().map(deafen));
+            cores
+                .surroundings
+                .network
+                .blocked
+                .lock()
+                .extend(cores.in_use().map(|core| (core.machine.ip, edge.machine.ip)));
         }
         edge.send_span("cart").await;
         let request =
@@ -68,11 +72,12 @@ pub(super) async fn a_narrowed_scope_drops_only_rows_outside_it_and_records_them
     let scope =
         EdgeScope { labels: [("region".into(), "north".into())].into(), ..scope_of(["default"]) };
     let request = SetEdgeScopeRequest { edge: "north".into(), scope: scope.to_field() };
-    let narrow = |core: CoreHandle| {
-        let request = request.clone();
-        async move { core.control.edges.set_scope(request).await }
-    };
-    cores.retry(narrow).await;
+    cores
+        .retry(|core: CoreHandle| {
+            let request = request.clone();
+            async move { core.control.edges.set_scope(request).await }
+        })
+        .await;
     cores.surroundings.network.blocked.lock().clear();
     edge.send_span("cart").await;
     cores.await_calls("cart", 32).await;
@@ -80,7 +85,9 @@ pub(super) async fn a_narrowed_scope_drops_only_rows_outside_it_and_records_them
     assert_eq!(cores.query(CALLS).await.expect("it succeeds").warnings, [""; 0]);
 }
 
-/// `outside` is a matcher for the series of the default tenant that the thief must not change.
+/// Lets a stolen edge with this scope send arbitrary messages, and checks that they harm nothing
+/// outside the scope. `outside` is a matcher for the series of the default tenant that the thief
+/// must not change.
 async fn attack(cores: &Cores, scope: EdgeScope, outside: &str) {
     let is_other_tenant = scope.tenants.is_some();
     let honest = start(1, "north", EdgeScope::default(), cores).await;
@@ -98,7 +105,7 @@ async fn attack(cores: &Cores, scope: EdgeScope, outside: &str) {
         let delivered = &cores.surroundings.observed.delivered;
         until(|| delivered.is_firing("Busy")).await;
         let thief = Thief::new(&stolen, cores, is_other_tenant).await;
-        let thieves = join_all((0..4).map(|_| thief.send_on_and_on()));
+        let thieves = join_all((0..4).map(|_| thief.keep_sending()));
         let watch = async {
             loop {
                 sleep(SECOND).await;
@@ -165,8 +172,8 @@ async fn is_fresh(cores: &Cores, selector: &str) {
 async fn edges_with_dropped_rows(cores: &Cores) -> BTreeSet<String> {
     let metadata = cores.retry(|core| async move { core.cluster.latest_metadata().await }).await;
     let losses = metadata.losses.all().iter();
-    let of_scopes = losses.filter(|loss| loss.causes.contains(&LossCause::OutsideScope));
-    of_scopes.flat_map(|loss| loss.edges.clone()).collect()
+    let outside_scope = losses.filter(|loss| loss.causes.contains(&LossCause::OutsideScope));
+    outside_scope.flat_map(|loss| loss.edges.clone()).collect()
 }
 
 struct Thief<'a> {
@@ -190,13 +197,13 @@ impl<'a> Thief<'a> {
         }
     }
 
-    async fn send_on_and_on(&self) -> Infallible {
+    async fn keep_sending(&self) -> Infallible {
         loop {
             pause(0..200).await;
             let (request, bulk) = self.request();
-            let ask =
-                |life: crate::cluster::Life| async move { life.link.ask(request, bulk).await };
-            match self.edge.machine.call(ask).await {
+            let asking =
+                self.edge.machine.call(|life| async move { life.link.ask(request, bulk).await });
+            match asking.await {
                 Some(Ok(ResponseKind::UpdateCopy(update))) if self.is_other_tenant => {
                     assert!(
                         update
@@ -266,7 +273,9 @@ impl<'a> Thief<'a> {
         writer.begin_tenant(&tenant);
         let shard = if one_in(2) {
             let mut delta = Delta::default();
-            (0..1000).for_each(|_| delta.observe(&layout, 1));
+            for _ in 0..1000 {
+                delta.observe(&layout, 1);
+            }
             group.encode(&mut w);
             writer.begin_layout(Some(&layout));
             writer.begin_definition(&w.into_bytes());
@@ -316,7 +325,8 @@ fn region() -> &'static str {
     one_of(["north", "north", STOLEN_EDGE, ""])
 }
 
-/// Mostly a time that is just old enough to delay queries and rules the most.
+/// Draws a timestamp for a forged message. Mostly it is just old enough to delay queries and rules
+/// the most.
 fn time_ms() -> i64 {
     let age_ms = between(one_of([0..15_000, 30_000..60_000, 0..1 << 36])) as i64;
     one_of([now_ms() - age_ms, now_ms() - age_ms, now_ms() + age_ms, i64::MIN, i64::MAX])

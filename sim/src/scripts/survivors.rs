@@ -59,13 +59,13 @@ pub(super) async fn two_survivors_of_four_rebuild_the_shards_that_each_has(cores
     }
     let group = tributary_metadata::RaftGroupId::METADATA;
     let voters = first.handle().cluster.metadata().placements[&group].voters.clone();
-    let mut all = [first, second, third, fourth];
-    all.sort_by_key(|core| !voters.contains(&core.id()));
-    cores.lose_for_good(&all[..2]);
+    let mut members = [first, second, third, fourth];
+    members.sort_by_key(|core| !voters.contains(&core.id()));
+    cores.lose_for_good(&members[..2]);
     cores.force_new_cluster().await;
     cores.send(4..=4).await;
     cores.agree_on(4).await;
-    for core in &all[2..] {
+    for core in &members[2..] {
         core.change(MetadataCommand::Barrier).await;
     }
 }
@@ -114,7 +114,7 @@ pub(super) async fn what_a_survivor_has_missed_is_a_loss_until_it_is_acknowledge
 }
 
 async fn refusal(core: &CoreNode, lost: &[&CoreNode]) -> String {
-    let names = Vec::from_iter(lost.iter().map(|core| core.machine.name.clone()));
+    let names: Vec<_> = lost.iter().map(|core| core.machine.name.clone()).collect();
     let forced = core.machine.call(|core| async move { core.force_new_cluster(&names).await });
     forced.await.expect("the core runs").expect_err("it refuses").to_string()
 }

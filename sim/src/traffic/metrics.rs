@@ -17,14 +17,16 @@ use crate::clock::now_ms;
 use crate::oracle::{DELTA_METRIC, QUEUE, SAMPLE_METRIC, SentDelta};
 use crate::random::{between, one_in, one_of};
 
-/// Samples lie on a grid, so that many requests repeat those of others.
+/// The interval between samples. They lie on this grid, so that many requests repeat those of
+/// others.
 const SCRAPE_MS: i64 = 2000;
 /// Each job, with the time after which its pods are replaced.
 const JOBS: [(&str, i64); 3] = [("batch", 10_000), ("web", 40_000), ("database", 1000 * DAY_MS)];
 /// The time after which a counter begins at zero again.
 const RESET_MS: i64 = 94_000;
 
-/// The series of a remote write request. One may occur twice, and its samples are in any order.
+/// Draws the series of a remote write request. A series may occur twice, and its samples are in any
+/// order.
 pub(crate) fn samples() -> Vec<SeriesPoints> {
     let around_ms = time_ms() / SCRAPE_MS * SCRAPE_MS;
     let mut series = Vec::new();
@@ -35,7 +37,7 @@ pub(crate) fn samples() -> Vec<SeriesPoints> {
         let labels =
             Labels::from_pairs([(METRIC_NAME, SAMPLE_METRIC), ("job", job), ("pod", &pod[..])]);
         let times = (0..between(1..5)).map(|_| around_ms - between(0..4) as i64 * SCRAPE_MS);
-        let mut points = Vec::from_iter(times.map(|time_ms| (time_ms, value(time_ms))));
+        let mut points: Vec<_> = times.map(|time_ms| (time_ms, value(time_ms))).collect();
         if (around_ms + SCRAPE_MS) / life_ms > generation {
             points.push((around_ms + SCRAPE_MS, SampleValue::STALE));
         }
@@ -71,7 +73,8 @@ pub(crate) fn encode_deltas(deltas: &[SentDelta]) -> Bytes {
     metrics_request(None, [metric(DELTA_METRIC, Data::Sum(sum))]).encode_to_vec().into()
 }
 
-/// The value of a counter follows from the time, but now and then a sender contradicts the others.
+/// Returns a counter's value at a time. It follows from the time, but now and then a sender
+/// contradicts the others.
 fn value(time_ms: i64) -> SampleValue {
     let value = (time_ms % RESET_MS) as f64 / 800.0;
     if one_in(30) { (value + 0.1).into() } else { value.into() }

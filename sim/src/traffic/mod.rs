@@ -6,13 +6,12 @@ use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
-use tributary_edge::TraceResponse;
 use tributary_model::Tenant;
 use tributary_oracle::WINDOW_MS;
 use tributary_traffic::otlp::{self, encode_traces, integer, resource_spans, status, text};
 
 use crate::clock::{LONGEST_STEP_S, now_ns};
-use crate::oracle::{CROWDED, FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
+use crate::oracle::{CROWDED, FUTURE_S, LATENESS_S, Limits, MODEL, SentRequest, SentSpan};
 
 const SERVICES: [&str; 5] = ["cart", "checkout", "ads", "mail", ""];
 const NAMES: [&str; 4] = ["GET /", "POST /pay", "render", "ü \"quoted\""];
@@ -21,35 +20,8 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// The maximum time by which a counted span ends in the future.
 const AHEAD_S: u64 = 25;
 
-#[derive(Clone)]
-pub(crate) struct Sent {
-    pub(crate) tenant: Tenant,
-    pub(crate) body: Bytes,
-    /// The spans, including the marker.
-    pub(crate) spans: Vec<SentSpan>,
-    pub(crate) marker: SentSpan,
-}
-
-impl Sent {
-    /// The correct responses to the first attempt. There are several if the response depends on the
-    /// edge's clock.
-    pub(crate) fn possible_answers(&self) -> Vec<TraceResponse> {
-        let of = |limits| self.spans.iter().filter(|span| span.limits == limits).count() as u64;
-        let accepted = of(Limits::Within);
-        let late = of(Limits::TooLate);
-        let future = of(Limits::TooFarAhead);
-        match of(Limits::Borderline) {
-            0 => vec![TraceResponse { accepted, late, future }],
-            borderline => vec![
-                TraceResponse { accepted: accepted + borderline, late, future },
-                TraceResponse { accepted, late: late + borderline, future },
-            ],
-        }
-    }
-}
-
-/// The `number`-th request of the run.
-pub(crate) fn request(number: usize) -> Sent {
+/// Draws the request with this number in the simulation.
+pub(crate) fn request(number: usize) -> SentRequest {
     let mut rng = thread_rng();
     let tenant = match rng.gen_range(0..8) {
         0 | 1 => Tenant::new("shop").expect("valid"),
@@ -71,7 +43,7 @@ pub(crate) fn request(number: usize) -> Sent {
     if rng.gen_ratio(1, 8) {
         spans.extend(borderline(&tenant, number));
     }
-    Sent { tenant, body: encode(&spans), spans, marker }
+    SentRequest { tenant, body: encode(&spans), spans, marker }
 }
 
 /// A request with one ordinary span of each service, which ends now.
@@ -89,7 +61,7 @@ pub(crate) fn plain_request(services: &[String]) -> Bytes {
         pod: None,
         tokens: None,
     };
-    encode(&Vec::from_iter(services.iter().map(plain)))
+    encode(&services.iter().map(plain).collect::<Vec<_>>())
 }
 
 fn span(tenant: &Tenant) -> SentSpan {
@@ -119,20 +91,21 @@ fn span(tenant: &Tenant) -> SentSpan {
     }
 }
 
-/// Many spans with the longest names that an edge keeps: of one group, and so in one shard, or each
-/// of a group of its own.
+/// Draws 100 spans with the longest names that an edge keeps. They are all in one group, and so in
+/// one shard, or each in a group of its own.
 fn extreme(tenant: &Tenant) -> Vec<SentSpan> {
     let groups = *[1_usize, 100].choose(&mut thread_rng()).expect("some");
     let like = span(tenant);
     let long = |number: usize| format!("{number:x>LONGEST_NAME_BYTES$}");
-    let one = |number: usize| SentSpan {
-        service: long(0),
-        name: long(number % groups),
-        kind: like.kind,
-        status: like.status,
-        ..span(tenant)
-    };
-    (0..100).map(one).collect()
+    (0..100)
+        .map(|number: usize| SentSpan {
+            service: long(0),
+            name: long(number % groups),
+            kind: like.kind,
+            status: like.status,
+            ..span(tenant)
+        })
+        .collect()
 }
 
 /// Returns spans in a group of their own, which are either all late or all accepted, depending on
@@ -141,14 +114,16 @@ fn borderline(tenant: &Tenant, number: usize) -> Vec<SentSpan> {
     let mut rng = thread_rng();
     let off_ns = rng.gen_range(0..2 * LONGEST_STEP_S * SECOND_NS);
     let end_ns = now_ns() - (LATENESS_S + LONGEST_STEP_S) * SECOND_NS + off_ns;
-    let one = SentSpan {
+    let template = SentSpan {
         service: format!("borderline-{number}"),
         limits: Limits::Borderline,
         end_ns,
         ..span(tenant)
     };
     let start_ns = |at: u64| end_ns - at * SECOND_NS;
-    (0..rng.gen_range(1..4)).map(|at| SentSpan { start_ns: start_ns(at), ..one.clone() }).collect()
+    (0..rng.gen_range(1..4))
+        .map(|at| SentSpan { start_ns: start_ns(at), ..template.clone() })
+        .collect()
 }
 
 /// Draws an end time that is minutes away from the limits, since the edges' clocks jump by minutes

@@ -7,7 +7,8 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::SimDestination;
 use crate::invariants::{Violation, violated};
 
-/// The destination goes on failing, and one request may be unlucky several times.
+/// How long the destination may take to receive all requests. It goes on failing, and one request
+/// may be unlucky several times.
 const BOUND: Duration = Duration::from_secs(300);
 
 pub(crate) async fn acked_is_forwarded(

@@ -4,7 +4,7 @@
 use crate::invariants::{Violation, violated};
 use crate::oracle::{Oracle, Tally};
 
-/// `held` is the content of any subset of the shards.
+/// Checks that `held`, the content of any subset of the shards, has no more spans than were sent.
 pub(crate) fn at_most_once(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
     match oracle.greatest_tally().falls_short_of(held) {
         None => Ok(()),

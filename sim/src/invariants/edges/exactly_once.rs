@@ -7,17 +7,18 @@ use crate::oracle::{Marker, Oracle, Tally, in_regions};
 
 const NAME: &str = "exactly once";
 
-/// `held` is the content of all shards. Returns the part of the regions without a loss.
+/// Checks that `held`, the content of all shards, is exactly what the clients have sent. Returns
+/// the expected counts of the regions that have had no loss.
 pub(crate) fn exactly_once(
     held: &Tally,
     oracle: &Oracle,
     allowed_losses: &AllowedLosses,
 ) -> Result<Tally, Violation> {
     let held = &in_regions(held, |region| allowed_losses.is_intact(region));
-    let there = held.spans_by_group();
+    let spans_by_group = held.spans_by_group();
     for marker in oracle.markers().filter(|marker| allowed_losses.is_intact(&marker.series.region))
     {
-        let spans = there.get(marker.series).copied().unwrap_or(0);
+        let spans = spans_by_group.get(marker.series).copied().unwrap_or(0);
         if !(marker.least..=marker.most).contains(&spans) {
             let Marker { series, fate, tries, .. } = marker;
             return violated(

@@ -8,13 +8,15 @@ use tributary_edge::EdgeMetrics;
 
 use crate::invariants::{Violation, violated};
 
-/// Segments are small, so that segments are rolled and trimmed many times in every run.
+/// The size of a segment of an edge's journal. It is small, so that segments are rolled and trimmed
+/// many times in every simulation.
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 10;
-/// The last segment, one that is to be closed, and what a batch brings each beyond its length.
+/// The most that a trimmed journal may keep: the last segment, one that is about to be closed, and
+/// as much again for the writes that overshoot their size.
 const BYTES: u64 = 4 * SEGMENT_BYTES;
-/// The edge trims its journal once in each window.
+/// How long an edge may take to trim its journal. It trims once in each window.
 const BOUND: Duration = Duration::from_secs(25);
-const GLANCE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn journal_is_let_go(
     region: &str,
@@ -35,6 +37,6 @@ pub(crate) async fn journal_is_let_go(
             );
             return violated("the journal is let go of", seen);
         }
-        sleep(GLANCE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

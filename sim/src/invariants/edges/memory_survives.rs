@@ -19,7 +19,7 @@ pub(crate) struct Counted {
 }
 
 impl Counted {
-    pub(crate) fn by(metrics: &EdgeMetrics) -> Self {
+    pub(crate) fn from_metrics(metrics: &EdgeMetrics) -> Self {
         let accepted = &metrics.requests_accepted;
         let known = &metrics.requests_duplicate;
         Counted { accepted: accepted.get(), known: known.get() }
@@ -29,11 +29,11 @@ impl Counted {
 pub(crate) fn memory_survives(
     request: usize,
     region: &str,
-    answer: &Result<TraceResponse, IngestError>,
+    response: &Result<TraceResponse, IngestError>,
     before: Counted,
     after: Counted,
 ) -> Result<(), Violation> {
-    if let Err(refusal) = answer {
+    if let Err(refusal) = response {
         return violated(
             NAME,
             format!("{region} refuses request {request} that it has acked: {refusal}"),

@@ -6,7 +6,8 @@ use crate::oracle::{DeltaSums, HeldMetrics, MetricsOracle};
 
 const NAME: &str = "metrics count once";
 
-/// `held` is the content of any subset of the shards.
+/// Checks that `held`, the content of any subset of the shards, has only samples and deltas that
+/// were sent.
 pub(crate) fn metrics_were_sent(
     held: &HeldMetrics,
     oracle: &MetricsOracle,
@@ -23,6 +24,7 @@ pub(crate) fn metrics_were_sent(
     }
 }
 
+/// Checks that every acknowledged sample and delta is stored, and that no request counts in part.
 /// `held` is the content of all shards, once the cluster is idle.
 pub(crate) fn metrics_count_once(
     held: &HeldMetrics,
@@ -45,7 +47,7 @@ pub(crate) fn metrics_count_once(
     }
 }
 
-/// Describes a sum that is larger than its limit.
+/// Describes the first of `sums` that is larger than its limit, or returns `None` if there is none.
 pub(crate) fn excess(sums: &DeltaSums, limits: &DeltaSums) -> Option<String> {
     sums.iter().find_map(|(key, sum)| {
         let limit = limits.get(key).copied().unwrap_or(0);

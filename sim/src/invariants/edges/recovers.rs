@@ -17,7 +17,8 @@ pub(crate) fn does_not_recover(region: &str) -> Violation {
     Violation { invariant: NAME, seen }
 }
 
-/// `unfinished`: clients that still try, [`RECOVERY`] after the last fault has ended.
+/// Checks that no client is stuck. `unfinished` is the number of clients that still retry
+/// [`RECOVERY`] after the last fault has ended.
 pub(crate) fn clients_get_through(unfinished: usize) -> Result<(), Violation> {
     match unfinished {
         0 => Ok(()),

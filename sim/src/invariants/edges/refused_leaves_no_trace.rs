@@ -11,7 +11,8 @@ use crate::oracle::{Fate, Oracle, Tally};
 
 const NAME: &str = "refused leaves no trace";
 
-/// Clients send only valid requests here, so every rejection must be one that they may retry.
+/// Checks that the client may retry a rejected request. Simulated clients send only valid requests,
+/// so that must always be so.
 pub(crate) fn refused_retryably(request: usize, refusal: &IngestError) -> Result<(), Violation> {
     if refusal.is_retryable() {
         return Ok(());
@@ -19,11 +20,12 @@ pub(crate) fn refused_retryably(request: usize, refusal: &IngestError) -> Result
     violated(NAME, format!("request {request} is refused for good: {refusal}"))
 }
 
-/// `held` is the content of any subset of the shards.
+/// Checks that `held`, the content of any subset of the shards, has no request of which every
+/// attempt was rejected.
 pub(crate) fn refused_leaves_no_trace(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
-    let there = held.spans_by_group();
+    let spans_by_group = held.spans_by_group();
     let mut refused = oracle.markers().filter(|marker| marker.fate == Fate::Refused);
-    match refused.find(|marker| there.contains_key(marker.series)) {
+    match refused.find(|marker| spans_by_group.contains_key(marker.series)) {
         None => Ok(()),
         Some(marker) => {
             let series = marker.series;

@@ -4,11 +4,12 @@
 use crate::invariants::{Violation, violated};
 use crate::oracle::{Oracle, Tally};
 
-/// `held` is the content of any subset of the shards.
+/// Checks that no request counts more often than it may in `held`, the content of any subset of the
+/// shards.
 pub(crate) fn repeats_count_once(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
-    let there = held.spans_by_group();
+    let spans_by_group = held.spans_by_group();
     for marker in oracle.markers() {
-        let times = there.get(marker.series).copied().unwrap_or(0);
+        let times = spans_by_group.get(marker.series).copied().unwrap_or(0);
         if times > marker.most.max(1) {
             let series = marker.series;
             let tries = marker.tries;

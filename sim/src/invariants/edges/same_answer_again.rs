@@ -11,16 +11,16 @@ pub(crate) fn same_answer_again(
     request: usize,
     possible: &[TraceResponse],
     first: Option<TraceResponse>,
-    answer: TraceResponse,
+    response: TraceResponse,
 ) -> Result<(), Violation> {
     match first {
-        Some(first) if answer != first => violated(
+        Some(first) if response != first => violated(
             "same answer again",
-            format!("request {request} is answered {answer:?} and was answered {first:?} before"),
+            format!("request {request} is answered {response:?} and was answered {first:?} before"),
         ),
-        None if !possible.contains(&answer) => violated(
+        None if !possible.contains(&response) => violated(
             "same answer again",
-            format!("request {request} is answered {answer:?}, it can only be {possible:?}"),
+            format!("request {request} is answered {response:?}, it can only be {possible:?}"),
         ),
         _ => Ok(()),
     }

@@ -9,7 +9,8 @@ use crate::oracle::{HeldMetrics, Tally};
 
 const NAME: &str = "acked batches stay";
 
-/// `acked`: the batches that were acknowledged before the view of `held` was taken.
+/// Checks that a shard's content `held` includes `acked`, the spans of the batches that were
+/// acknowledged before that content was read.
 pub(crate) fn acked_batches_stay(
     shard: ShardId,
     held: &Tally,

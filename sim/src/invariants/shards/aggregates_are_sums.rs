@@ -8,7 +8,8 @@ use tributary_store::View;
 
 use crate::invariants::{AllowedLosses, Violation, stays_readable, violated};
 
-/// `views` has one replica of each shard. A loss may have hit an aggregate and not its members.
+/// Checks that each aggregate is the sum of its members. `views` has one replica of each shard.
+/// Regions with a loss are skipped, since it may have hit an aggregate and not its members.
 pub(crate) async fn aggregates_are_sums(
     views: &[View],
     allowed_losses: &AllowedLosses,
@@ -38,11 +39,11 @@ pub(crate) async fn aggregates_are_sums(
 
 fn windows_of(content: &DeltaSet) -> BTreeMap<(&Tenant, LayoutId, &Group, WindowEnd), &Delta> {
     let mut windows = BTreeMap::new();
-    for (tenant, of_tenant) in &content.tenants {
-        for (layout, of_layout) in &of_tenant.layouts {
-            for of_group in of_layout.groups.values() {
-                for (end, delta) in &of_group.windows {
-                    windows.insert((tenant, *layout, &of_group.group, *end), delta);
+    for (tenant, tenant_content) in &content.tenants {
+        for (layout, layout_content) in &tenant_content.layouts {
+            for group_content in layout_content.groups.values() {
+                for (end, delta) in &group_content.windows {
+                    windows.insert((tenant, *layout, &group_content.group, *end), delta);
                 }
             }
         }

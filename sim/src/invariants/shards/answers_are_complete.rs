@@ -18,12 +18,13 @@ use crate::invariants::{Violation, violated};
 use crate::oracle::{Marker, Oracle};
 use crate::random::one_of;
 
-/// The default tenant's rule file.
-pub(crate) const RULE_OF_MARKERS: &str = "groups: [{ name: markers, interval: 10s, rules: [
+/// The default tenant's rule file, which records the total number of request markers.
+pub(crate) const MARKER_RULES: &str = "groups: [{ name: markers, interval: 10s, rules: [
   { record: markers, expr: 'sum(llm_traces_span_metrics_calls_total{service_name=~\"request-.*\"}) or vector(0)' }] }]";
 /// A replica that counts as caught up may lack the entries of this many milliseconds.
 const REPLICA_LAG_MS: i64 = 3_000;
-/// A rule waits a minute for shards, so only younger results are checked.
+/// The query for the recorded totals of markers. A rule waits a minute for shards, so only younger
+/// results are checked.
 const RECORDED: &str = "markers[50s]";
 
 /// What a core has answered at one time.
@@ -37,7 +38,7 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    pub(crate) async fn of(core: CoreHandle) -> Self {
+    pub(crate) async fn from_core(core: CoreHandle) -> Self {
         let time_ms = now_ms();
         // Aggregates answer the first of these, and label sets the second.
         let by = one_of(["service_name", "service_name, span_name"]);
@@ -63,8 +64,9 @@ impl Answers {
 /// For each region, the last time at which a core has had a reason to go on without its edge.
 #[derive(Default)]
 pub(crate) struct Excuses {
-    /// Its feed had no markers.
+    /// By region, the last time at which its edge's feed had no markers.
     unreported_ms: BTreeMap<String, i64>,
+    /// By region, the last time at which an outage of its edge had still to be healed.
     unhealed_ms: BTreeMap<String, i64>,
 }
 
@@ -89,15 +91,16 @@ impl Excuses {
     }
 }
 
-/// `is_safe` says whether no fault has destroyed data of a region.
+/// Checks that a core's query results and recorded values have all markers that are due, and no
+/// more than were sent. `is_safe` says whether no fault has destroyed data of a region.
 pub(crate) fn answers_are_complete(
     answers: &Answers,
     excuses: &Excuses,
     oracle: &Oracle,
     is_safe: impl Fn(&str) -> bool,
 ) -> Result<(), Violation> {
-    let markers = oracle.markers().filter(|marker| marker.series.tenant == "default");
-    let markers = Vec::from_iter(markers);
+    let markers: Vec<_> =
+        oracle.markers().filter(|marker| marker.series.tenant == "default").collect();
     let is_excused = |last_ms: &BTreeMap<String, i64>, marker: &Marker<'_>, read_ms: i64| {
         last_ms.get(&marker.series.region).is_some_and(|last| *last >= read_ms - REPLICA_LAG_MS)
     };

@@ -8,7 +8,7 @@ use tributary_store::StoreHandle;
 use super::closed_stays_closed;
 use crate::invariants::{Observed, Violation};
 
-/// A further batch in the name of each closed producer is rejected.
+/// Proposes a further batch in the name of each closed producer, and checks that it is rejected.
 pub(crate) async fn closed_refuses_batches(
     observed: &Observed,
     store: &StoreHandle,
@@ -23,8 +23,8 @@ pub(crate) async fn closed_refuses_batches(
             payload: Bytes::new(),
         };
         let message = ProducerMessage::Batch(batch);
-        let answer = store.propose(shard, message.clone()).await;
-        closed_stays_closed::check(true, shard, &message, &answer)
+        let response = store.propose(shard, message.clone()).await;
+        closed_stays_closed::check(true, shard, &message, &response)
     });
     try_join_all(checks).await.map(drop)
 }

@@ -12,20 +12,23 @@ pub(crate) fn check(
     was_closed: bool,
     shard: ShardId,
     entry: &ProducerMessage,
-    answer: &Result<Ack, ProposeError>,
+    response: &Result<Ack, ProposeError>,
 ) -> Result<(), Violation> {
     let producer = entry.producer();
-    match (entry, answer) {
+    match (entry, response) {
         _ if !was_closed => Ok(()),
         (_, Ok(Ack::ProducerClosed)) | (ProducerMessage::Close { .. }, Ok(Ack::Duplicate)) => {
             Ok(())
         }
         (_, Err(error)) if error.is_retryable() => Ok(()),
-        _ => violated(NAME, format!("shard {shard} answers {answer:?} in the name of {producer}")),
+        _ => {
+            violated(NAME, format!("shard {shard} answers {response:?} in the name of {producer}"))
+        }
     }
 }
 
-/// No view names a closed producer among the live. `closed` was known before the view was taken.
+/// Checks that a shard's view lists no closed producer as live. `closed` must have been read before
+/// the view was taken.
 pub(crate) fn closed_is_not_live(
     closed: &std::collections::BTreeSet<(ShardId, ProducerId)>,
     shard: ShardId,

@@ -10,7 +10,8 @@ use tributary_proto::ShardId;
 use crate::invariants::{Violation, violated};
 use crate::oracle::Tally;
 
-/// `covered`: what the oracle knew to be covered up to there when the view of `held` was taken.
+/// Checks that a shard's content `held` includes `covered`: the spans up to `complete_to_ms` that
+/// the oracle knew to be due when that content was read.
 pub(crate) fn completeness_covers(
     shard: ShardId,
     complete_to_ms: i64,

@@ -11,9 +11,10 @@ use tributary_proto::ProducerId;
 use crate::clock::now_ms;
 use crate::invariants::{Observed, Violation, violated};
 
-/// Time after the last batch: the network's longest delay and a sender's maximum backoff, doubled.
+/// How long healing may take after the last batch: twice the sum of the network's longest delay and
+/// a sender's maximum backoff.
 const BOUND: Duration = Duration::from_secs(45);
-const GLANCE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state that the cluster has to reach.
 pub(crate) struct Healed {
@@ -39,7 +40,7 @@ pub(crate) async fn heals(
         if began.elapsed() > BOUND && now_ms() > since_ms + BOUND.as_millis() as i64 {
             return violated("all heals", format!("after {:?} {missing}", began.elapsed()));
         }
-        sleep(GLANCE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -19,9 +19,10 @@ const STEPS: i64 = 12;
 /// Values by the value of one label and by step.
 type Points = BTreeMap<(String, i64), f64>;
 
-/// Asks for the last minutes, and for those around the midnights that have samples. `held` has been
-/// compared with what the clients have sent. A reported loss may have taken a day's labels of samples
-/// that are there (decision 0084), so with `has_losses` only the deltas are checked.
+/// Checks `rate` over samples and `increase` over deltas against `held`, for the last minutes and
+/// around the midnights that have samples. `held` must have been compared with what the clients
+/// have sent. A reported loss may have taken a day's labels of samples that are there (decision
+/// 0084), so with `has_losses` only the deltas are checked.
 pub(crate) async fn metric_rates_are_exact(
     source: SpanSeries,
     held: &HeldMetrics,

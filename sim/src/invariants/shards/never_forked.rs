@@ -8,18 +8,19 @@ use crate::invariants::{Violation, violated};
 
 const NAME: &str = "never forked";
 
-/// The shard may lack the batches after `kept`, since it was rebuilt.
+/// Checks that a shard's response reports no conflicting, malformed or missing batch. A shard that
+/// was rebuilt may lack the batches after `kept`.
 pub(crate) fn check(
     shard: ShardId,
     kept: Seq,
     entry: &ProducerMessage,
-    answer: &Result<Ack, ProposeError>,
+    response: &Result<Ack, ProposeError>,
 ) -> Result<(), Violation> {
     let producer = entry.producer();
-    match answer {
+    match response {
         Ok(Ack::OutOfSequence(from)) if *from > kept => Ok(()),
         Ok(Ack::DigestMismatch | Ack::OutOfSequence(_)) | Err(ProposeError::Malformed { .. }) => {
-            violated(NAME, format!("shard {shard} answers producer {producer} with {answer:?}"))
+            violated(NAME, format!("shard {shard} answers producer {producer} with {response:?}"))
         }
         _ => Ok(()),
     }

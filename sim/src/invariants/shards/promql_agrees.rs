@@ -10,13 +10,14 @@ use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 
 use crate::invariants::{Violation, violated};
-use crate::oracle::{OF_INSTANCE, OF_MODEL, OF_TOKENS, Tally, call_name};
+use crate::oracle::{INSTANCE_PREFIX, MODEL_NAME, TOKENS_NAME, Tally, call_name};
 
 const NAME: &str = "PromQL agrees with the clients";
 const LABELS: &str = "service_name, span_name, instance, peer, span_kind, status_code, region";
 const COUNTS: [&str; 3] = ["calls_total", "latency_count", "latency_bucket{le=\"+Inf\"}"];
 
-/// `time_ms`: when every window of `exact` is over and complete.
+/// Checks that the counters which PromQL returns at `time_ms` equal `exact`. All windows of `exact`
+/// must be over and complete by then.
 pub(crate) async fn promql_agrees(
     source: SpanSeries,
     exact: &Tally,
@@ -24,18 +25,18 @@ pub(crate) async fn promql_agrees(
 ) -> Result<(), Violation> {
     let mut sent = BTreeMap::<Series, f64>::new();
     for (series, _, delta) in exact.deltas() {
-        *sent.entry((**series).clone()).or_default() += if series.span_name == OF_TOKENS {
+        *sent.entry((**series).clone()).or_default() += if series.span_name == TOKENS_NAME {
             delta.sum_us as f64 / 1e6
         } else {
             delta.count as f64
         };
     }
     for tenant in ["default", "shop", "nobody"] {
-        let sent = BTreeMap::from_iter(
-            sent.iter()
-                .filter(|(series, _)| series.tenant == tenant)
-                .map(|(series, sum)| (series.clone(), *sum)),
-        );
+        let sent: BTreeMap<_, _> = sent
+            .iter()
+            .filter(|(series, _)| series.tenant == tenant)
+            .map(|(series, sum)| (series.clone(), *sum))
+            .collect();
         for metric in COUNTS {
             let sum =
                 |metric: &str| format!("sum by ({LABELS}) (llm_traces_span_metrics_{metric})");
@@ -47,10 +48,11 @@ pub(crate) async fn promql_agrees(
             ]
             .map(sum)
             .join(" or ");
-            let of_models =
+            let model_query =
                 format!("sum by (service_name, region) (llm_traces_span_metrics_model_{metric})");
-            let query =
-                format!("{query} or label_replace({of_models}, 'span_name', '{OF_MODEL}', '', '')");
+            let query = format!(
+                "{query} or label_replace({model_query}, 'span_name', '{MODEL_NAME}', '', '')"
+            );
             let answered = answer(&source, tenant, &query, time_ms).await?;
             if let Some(what) = difference(&sent, &answered) {
                 return violated(NAME, format!("tenant {tenant}, {query}: {what}"));
@@ -66,9 +68,9 @@ async fn answer(
     query: &str,
     time_ms: i64,
 ) -> Result<BTreeMap<Series, f64>, Violation> {
-    let of_tenant = Tenant::new(tenant).expect("valid");
+    let tenant_id = Tenant::new(tenant).expect("valid");
     let engine = Engine::default();
-    let answered = engine.instant(source, &of_tenant, query, time_ms, &Params::default()).await;
+    let answered = engine.instant(source, &tenant_id, query, time_ms, &Params::default()).await;
     let answered = match answered {
         Ok(answered) if answered.warnings.is_empty() => answered,
         Ok(answered) => return violated(NAME, format!("{query} warns {:?}", answered.warnings)),
@@ -86,8 +88,8 @@ async fn answer(
                 (Some(name), _) => {
                     sample.labels.get("peer").map_or(name.into(), |peer| call_name(name, peer))
                 }
-                (None, Some(instance)) => format!("{OF_INSTANCE}{instance}"),
-                (None, None) => OF_TOKENS.into(),
+                (None, Some(instance)) => format!("{INSTANCE_PREFIX}{instance}"),
+                (None, None) => TOKENS_NAME.into(),
             },
             kind: label("span_kind"),
             status: label("status_code"),
@@ -99,8 +101,9 @@ async fn answer(
 }
 
 fn difference(sent: &BTreeMap<Series, f64>, answered: &BTreeMap<Series, f64>) -> Option<String> {
-    let all = sent.keys().chain(answered.keys());
-    let differ = |series: &&Series| sent.get(*series) != answered.get(*series);
-    let series = all.into_iter().find(differ)?;
+    let series = sent
+        .keys()
+        .chain(answered.keys())
+        .find(|series| sent.get(*series) != answered.get(*series))?;
     Some(format!("{series}: {:?} sent, {:?} answered", sent.get(series), answered.get(series)))
 }

@@ -12,13 +12,14 @@ use tributary_query::{Engine, Params, Steps, Value};
 use tributary_store::TimeRange;
 
 use crate::invariants::{Violation, violated};
-use crate::oracle::{OF_CALL, OF_INSTANCE, OF_MODEL, OF_TOKENS, Tally};
+use crate::oracle::{CALL_PREFIX, INSTANCE_PREFIX, MODEL_NAME, TOKENS_NAME, Tally};
 use crate::random::{between, one_of};
 
 const NAME: &str = "rates are exact";
 const LABELS: [&str; 4] = ["service_name", "span_kind", "status_code", "region"];
-/// This matcher accepts every label set, but no aggregate can answer it.
-const OF_LABEL_SETS: &str = r#", span_name!="never""#;
+/// A matcher that forces a query to read label sets: it accepts all of them, but no aggregate can
+/// answer it.
+const LABEL_SETS_ONLY: &str = r#", span_name!="never""#;
 const STEPS: i64 = 12;
 
 /// The counters that the oracle expects of span metrics and dependencies.
@@ -37,30 +38,32 @@ enum Measure {
     Durations,
     /// The share of the calls that took at most a second.
     Fraction,
-    /// The oracle has no fine buckets, so it only knows where a quantile exists.
+    /// The 90th percentile. The oracle has no fine buckets, so it only knows where a quantile
+    /// exists.
     Quantile,
 }
 
 /// Values by the values of [`LABELS`] and by step.
 type Points<T> = BTreeMap<([String; 4], i64), T>;
 
-/// Asks for each measure once, with random steps and ranges.
+/// Queries each measure once, with random steps and ranges, and checks the results against
+/// `expected`.
 pub(crate) async fn rates_are_exact(
     source: SpanSeries,
     expected: &ExpectedRates,
     tenant: &str,
 ) -> Result<(), Violation> {
     for measure in [Measure::Calls, Measure::Durations, Measure::Fraction, Measure::Quantile] {
-        let is_of_calls = one_of([false, false, true]);
+        let is_dependency = one_of([false, false, true]);
         let range_s = one_of([5_i64, 10, 75, 300, 3600, 7200]);
         let step = one_of([10_000_i64, 37_000, 300_000]);
         let end = expected.timeline.complete_to_ms - between(0..10_000) as i64;
         let steps = Steps { start: end - (STEPS - 1) * step, end, step };
-        let covered = expected.covered(tenant, is_of_calls, steps, range_s * 1000);
+        let covered = expected.covered(tenant, is_dependency, steps, range_s * 1000);
         let mut answers = Vec::new();
-        for matchers in ["", OF_LABEL_SETS] {
+        for matchers in ["", LABEL_SETS_ONLY] {
             let matchers = format!("{{{}{matchers}}}", expected.regions);
-            let query = measure.query(is_of_calls, &matchers, range_s);
+            let query = measure.query(is_dependency, &matchers, range_s);
             let answered = answer(&source, tenant, &query, steps).await?;
             let problem = difference(measure, &covered, &answered).or_else(|| {
                 let first = answers.first()?;
@@ -76,12 +79,13 @@ pub(crate) async fn rates_are_exact(
 }
 
 impl ExpectedRates {
-    /// `complete_to_ms`: when every window of `exact` is over and complete.
+    /// Builds the expected counters from `exact`, all of whose windows must be over and complete at
+    /// `complete_to_ms`.
     pub(crate) fn new(exact: &Tally, regions: &[&str], complete_to_ms: i64) -> Self {
         let mut counters = BTreeMap::<Arc<Series>, Counter<Delta>>::new();
         for (series, end, delta) in exact.deltas() {
             let name = series.span_name.as_str();
-            if ![OF_TOKENS, OF_MODEL].contains(&name) && !name.starts_with(OF_INSTANCE) {
+            if ![TOKENS_NAME, MODEL_NAME].contains(&name) && !name.starts_with(INSTANCE_PREFIX) {
                 let counter = counters.entry(Arc::clone(series)).or_default();
                 counter.add(WINDOW_MS, end.0, delta.clone());
             }
@@ -98,17 +102,19 @@ impl ExpectedRates {
         }
     }
 
-    /// For each output and step, the windows of those of its label sets that have a value.
+    /// For each output series and step, returns the windows in range of each of its label sets that
+    /// has a value.
     fn covered(
         &self,
         tenant: &str,
-        is_of_calls: bool,
+        is_dependency: bool,
         steps: Steps,
         range_ms: i64,
     ) -> Points<Vec<Covered<'_, Delta>>> {
         let mut points: Points<Vec<Covered<'_, Delta>>> = BTreeMap::new();
         for (series, counter) in &self.counters {
-            if series.tenant != tenant || series.span_name.starts_with(OF_CALL) != is_of_calls {
+            if series.tenant != tenant || series.span_name.starts_with(CALL_PREFIX) != is_dependency
+            {
                 continue;
             }
             let labels =
@@ -124,8 +130,8 @@ impl ExpectedRates {
 }
 
 impl Measure {
-    fn query(self, is_of_calls: bool, matchers: &str, range_s: i64) -> String {
-        let family = if is_of_calls { "dependency_" } else { "" };
+    fn query(self, is_dependency: bool, matchers: &str, range_s: i64) -> String {
+        let family = if is_dependency { "dependency_" } else { "" };
         let by = LABELS.join(", ");
         let sum = |function: &str, metric: &str| {
             let selector = format!("llm_traces_span_metrics_{family}{metric}{matchers}");
@@ -142,9 +148,9 @@ impl Measure {
 
     /// Whether a value is right for the windows of these label sets.
     fn allows(self, members: &[Covered<'_, Delta>], found: f64) -> bool {
-        let mut all = Delta::default();
+        let mut total = Delta::default();
         for delta in members.iter().flat_map(Covered::spans) {
-            all.add(delta);
+            total.add(delta);
         }
         let expected: f64 = match self {
             Measure::Calls => {
@@ -153,10 +159,10 @@ impl Measure {
             Measure::Durations => {
                 members.iter().map(|member| member.rate(|delta| delta.sum_us as f64 / 1e3)).sum()
             }
-            Measure::Fraction | Measure::Quantile if all.count == 0 => return found.is_nan(),
+            Measure::Fraction | Measure::Quantile if total.count == 0 => return found.is_nan(),
             Measure::Fraction => {
                 let buckets = BOUNDS_MS.partition_point(|bound_ms| *bound_ms <= 1000);
-                all.buckets[..buckets].iter().sum::<u64>() as f64 / all.count as f64
+                total.buckets[..buckets].iter().sum::<u64>() as f64 / total.count as f64
             }
             Measure::Quantile => return found >= 0.0,
         };
@@ -205,9 +211,10 @@ fn difference(
     None
 }
 
-/// Both answers have to have the same points.
-fn differing_bits(of_aggregates: &Points<f64>, of_label_sets: &Points<f64>) -> Option<String> {
-    let mut pairs = of_aggregates.iter().zip(of_label_sets.values());
+/// Describes the first point whose value is not bit for bit the same in both results. The results
+/// must have the same points.
+fn differing_bits(from_aggregates: &Points<f64>, from_label_sets: &Points<f64>) -> Option<String> {
+    let mut pairs = from_aggregates.iter().zip(from_label_sets.values());
     let ((point, first), second) = pairs.find(|((_, a), b)| a.to_bits() != b.to_bits())?;
     Some(format!("{point:?} is {first} from aggregates, and {second} from label sets"))
 }

@@ -11,14 +11,17 @@ use crate::invariants::{Violation, violated};
 /// How long the replicas may take to have applied the same entries at one moment. New ones come
 /// every few seconds.
 const BOUND: Duration = Duration::from_secs(30);
-const GLANCE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) async fn replicas_are_alike(cores: &[StoreHandle]) -> Result<(), Violation> {
     for shard in 0..usize::from(cores[0].shards()) {
         let began = Instant::now();
         let views = loop {
-            let all = cores.iter().flat_map(StoreHandle::views);
-            let views: Vec<_> = all.filter(|view| usize::from(view.shard().0) == shard).collect();
+            let views: Vec<_> = cores
+                .iter()
+                .flat_map(StoreHandle::views)
+                .filter(|view| usize::from(view.shard().0) == shard)
+                .collect();
             if views.iter().all(|view| view.entries() == views[0].entries()) {
                 break views;
             }
@@ -29,7 +32,7 @@ pub(crate) async fn replicas_are_alike(cores: &[StoreHandle]) -> Result<(), Viol
                     format!("shard {shard} has {entries:?} entries"),
                 );
             }
-            sleep(GLANCE).await;
+            sleep(POLL_INTERVAL).await;
         };
         if views.len() < cores.len().min(3) {
             let what = format!("shard {shard} has {} replicas", views.len());
@@ -46,7 +49,8 @@ pub(crate) async fn replicas_are_alike(cores: &[StoreHandle]) -> Result<(), Viol
     Ok(())
 }
 
-/// The cluster's own comparison of its replicas, the cluster metadata included, has found nothing.
+/// Checks that the cluster's own comparison of its replicas, the cluster metadata included, has
+/// found no difference.
 pub(crate) async fn no_divergence_is_reported(cores: &Cores) -> Result<(), Violation> {
     for core in cores.in_use() {
         let status = core.machine.call(|core| async move { core.control.status.get().await }).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use madsim::rand::{Rng, thread_rng};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Habit {
+pub(crate) struct ClientBehavior {
     /// The number of initial attempts in which the client hangs up within a few milliseconds.
     pub(super) hasty: u32,
     /// Whether the client sends on two connections at once.
@@ -23,10 +23,10 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-impl Habit {
+impl ClientBehavior {
     pub(crate) fn random() -> Self {
         let mut rng = thread_rng();
-        Habit {
+        ClientBehavior {
             hasty: if rng.gen_ratio(1, 4) { rng.gen_range(1..4) } else { 0 },
             is_double: rng.gen_ratio(1, 5),
             gives_up: rng.gen_ratio(1, 6),
@@ -43,8 +43,8 @@ impl Habit {
         }
     }
 
-    /// Returns the backoff after a round. It doubles each time and has jitter, so that clients do
-    /// not retry together.
+    /// Returns the backoff after the attempt number `round`. The backoff doubles each time and has
+    /// jitter, so that clients do not retry together.
     pub(super) fn backoff(self, round: u32) -> Duration {
         let longest = INITIAL_BACKOFF.saturating_mul(1 << round.min(10)).min(MAX_BACKOFF);
         longest.mul_f64(thread_rng().gen_range(0.5..1.0))

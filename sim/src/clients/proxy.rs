@@ -13,71 +13,71 @@ use tributary_model::{Signal, Tenant};
 use tributary_receivers::{Consumer, ExportRequest, IngestError, Prepared};
 
 use crate::bug::InjectedBug;
-use crate::cluster::Life;
-use crate::traffic::Sent;
+use crate::cluster::RunningEdge;
+use crate::oracle::SentRequest;
 
-pub(super) struct Front {
+pub(super) struct EdgeProxy {
     bug: Option<InjectedBug>,
     /// The number of attempts of each request that are in flight.
-    under_way: RefCell<BTreeMap<usize, usize>>,
+    in_flight: RefCell<BTreeMap<usize, usize>>,
 }
 
-impl Front {
+impl EdgeProxy {
     pub(super) fn new(bug: Option<InjectedBug>) -> Self {
-        Front { bug, under_way: RefCell::default() }
+        EdgeProxy { bug, in_flight: RefCell::default() }
     }
 
     /// Sends a request to the edge. `is_repeat` is true if the request has had a response before.
     pub(super) async fn send(
         &self,
         request: usize,
-        sent: &Sent,
-        life: &Life,
+        sent: &SentRequest,
+        life: &RunningEdge,
         is_repeat: bool,
     ) -> Result<TraceResponse, IngestError> {
-        let _passing = Passing::new(self, request);
+        let _in_flight = InFlight::new(self, request);
         if self.bug == Some(InjectedBug::WaiterAckedEarly)
-            && self.under_way.borrow()[&request] > 1
-            && let [answer] = sent.possible_answers()[..]
+            && self.in_flight.borrow()[&request] > 1
+            && let [response] = sent.possible_responses()[..]
         {
-            return Ok(answer);
+            return Ok(response);
         }
         let tenant = sent.tenant.clone();
         let body = sent.body.clone();
         let asked = TraceRequest { tenant, body };
-        let answer = ingest(life, asked).await;
+        let response = ingest(life, asked).await;
         match self.bug {
             Some(InjectedBug::RefusedAfterWritten) if thread_rng().gen_ratio(1, 5) => {
-                answer.and_then(|_| Err(IngestError::Journal("injected".into())))
+                response.and_then(|_| Err(IngestError::Journal("injected".into())))
             }
             Some(InjectedBug::AnsweredAnew) if is_repeat => {
-                let possible = sent.possible_answers();
-                answer.map(|_| possible[thread_rng().gen_range(0..possible.len())])
+                let possible = sent.possible_responses();
+                response.map(|_| possible[thread_rng().gen_range(0..possible.len())])
             }
-            _ => answer,
+            _ => response,
         }
     }
 }
 
 /// Passes a request through the edge's forwarding, if it has one, as the receivers do.
-async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceResponse, IngestError> {
+async fn ingest(life: &RunningEdge, request: TraceRequest) -> Result<TraceResponse, IngestError> {
     let Some((forwarding, destination)) = &life.forwarding else {
         return life.handle.ingest(request).await;
     };
     let TraceRequest { tenant, body } = request;
     let request = ExportRequest::new(Signal::Traces, tenant, body);
-    let counting = Arc::new(Counting { edge: life.handle.clone(), answer: Mutex::default() });
+    let counting = Arc::new(Counting { edge: life.handle.clone(), response: Mutex::default() });
     let forwarding = ForwardingConsumer { next: counting.clone(), ..forwarding.clone() };
     forwarding.consume(request.clone()).await?;
     destination.expect(&request.tenant, &request.body);
-    Ok(*counting.answer.lock())
+    Ok(*counting.response.lock())
 }
 
 /// A consumer that wraps the edge and keeps its `TraceResponse`, which has more detail than the
 /// OTLP response.
 struct Counting {
     edge: EdgeHandle,
-    answer: Mutex<TraceResponse>,
+    response: Mutex<TraceResponse>,
 }
 
 impl Consumer for Counting {
@@ -86,30 +86,30 @@ impl Consumer for Counting {
     }
 
     fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
-        Ok(self.edge.prepare_traces(&request)?.map(|answer| {
-            *self.answer.lock() = answer;
+        Ok(self.edge.prepare_traces(&request)?.map(|response| {
+            *self.response.lock() = response;
             None
         }))
     }
 }
 
 /// Counts a request as in flight until it is dropped.
-struct Passing<'a> {
-    front: &'a Front,
+struct InFlight<'a> {
+    proxy: &'a EdgeProxy,
     request: usize,
 }
 
-impl<'a> Passing<'a> {
-    fn new(front: &'a Front, request: usize) -> Self {
-        *front.under_way.borrow_mut().entry(request).or_default() += 1;
-        Passing { front, request }
+impl<'a> InFlight<'a> {
+    fn new(proxy: &'a EdgeProxy, request: usize) -> Self {
+        *proxy.in_flight.borrow_mut().entry(request).or_default() += 1;
+        InFlight { proxy, request }
     }
 }
 
-impl Drop for Passing<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        let mut under_way = self.front.under_way.borrow_mut();
-        if let Some(times) = under_way.get_mut(&self.request) {
+        let mut in_flight = self.proxy.in_flight.borrow_mut();
+        if let Some(times) = in_flight.get_mut(&self.request) {
             *times -= 1;
         }
     }

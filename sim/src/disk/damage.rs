@@ -14,9 +14,10 @@ const HEADER_BYTES: usize = 24;
 const HEAD_BYTES: usize = 24;
 
 /// The position of a record in its segment.
-struct Place {
+struct RecordPosition {
     path: String,
     index: u64,
+    /// The records before this index were already synced when this record was written.
     vouched: u64,
     at: usize,
     end: usize,
@@ -34,15 +35,15 @@ impl SimDisk {
         disk.sync_dir("").await.expect("the disk is sound");
     }
 
-    /// Flips a bit of a file, if the file exists.
-    pub(crate) async fn harm_file(&self, path: &str) -> Option<()> {
+    /// Flips a random bit of a file. Returns `None` if the file is missing or empty.
+    pub(crate) async fn damage_file(&self, path: &str) -> Option<()> {
         let disk = self.memory.reopen();
         let mut bytes = disk.read(path).await.ok()??.to_vec();
         *bytes.choose_mut(&mut thread_rng())? ^= 1 << thread_rng().gen_range(0..8);
         disk.replace(path, bytes.into()).await.ok()
     }
 
-    /// Takes the last records of the log in a folder away, although they were synced.
+    /// Removes up to eight records from the end of the log in a folder, although they were synced.
     pub(crate) async fn lose_last_writes(&self, dir: &str) -> Option<()> {
         let disk = self.memory.reopen();
         let path = format!(
@@ -56,17 +57,17 @@ impl SimDisk {
     }
 
     /// Flips a bit in a record of the log in a folder, and returns which record that was.
-    pub(crate) async fn harm(&self, dir: &str) -> Option<u64> {
+    pub(crate) async fn damage(&self, dir: &str) -> Option<u64> {
         let disk = self.memory.reopen();
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for name in disk.list(dir).await.ok()? {
             let path = format!("{dir}/{name}");
             let bytes = disk.read(&path).await.ok()??;
-            places.extend(records(&path, &bytes));
+            positions.extend(records(&path, &bytes));
         }
-        let vouched = places.last()?.vouched;
-        places.retain(|place| place.index < vouched);
-        let Place { path, index, at, end, .. } = places.choose(&mut thread_rng())?;
+        let vouched = positions.last()?.vouched;
+        positions.retain(|place| place.index < vouched);
+        let RecordPosition { path, index, at, end, .. } = positions.choose(&mut thread_rng())?;
         let mut bytes = disk.read(path).await.ok()??.to_vec();
         bytes[thread_rng().gen_range(*at..*end)] ^= 1 << thread_rng().gen_range(0..8);
         disk.replace(path, bytes.into()).await.ok()?;
@@ -74,9 +75,9 @@ impl SimDisk {
     }
 }
 
-/// The records of a segment, up to the first gap.
-fn records(path: &str, bytes: &Bytes) -> Vec<Place> {
-    let mut places: Vec<Place> = Vec::new();
+/// Returns the positions of the records in a log segment, up to the first gap.
+fn records(path: &str, bytes: &Bytes) -> Vec<RecordPosition> {
+    let mut positions: Vec<RecordPosition> = Vec::new();
     let mut at = HEADER_BYTES;
     while at + HEAD_BYTES <= bytes.len() {
         let number = |from: usize, len: usize| {
@@ -86,12 +87,12 @@ fn records(path: &str, bytes: &Bytes) -> Vec<Place> {
         let end = number(4, 4) as usize + at + HEAD_BYTES;
         let index = number(8, 8);
         let vouched = number(16, 8);
-        let follows = places.last().is_none_or(|last| last.index + 1 == index);
+        let follows = positions.last().is_none_or(|last| last.index + 1 == index);
         if end > bytes.len() || vouched > index || !follows {
             break;
         }
-        places.push(Place { path: path.to_owned(), index, vouched, at, end });
+        positions.push(RecordPosition { path: path.to_owned(), index, vouched, at, end });
         at = end;
     }
-    places
+    positions
 }
