@@ -94,9 +94,9 @@ mod tests {
     #[test]
     fn a_compressed_body_has_the_original_message() {
         let message = b"spans, spans, spans".repeat(99);
-        let all =
+        let compressions =
             [Compression::None, Compression::Gzip { level: 6 }, Compression::Zstd { level: 1 }];
-        for compression in all {
+        for compression in compressions {
             let body = compression.compress(&message);
             assert_eq!(unframe(&body.framed, body.encoding).unwrap(), message);
         }

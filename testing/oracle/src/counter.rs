@@ -38,16 +38,16 @@ impl<T> Counter<T> {
         self.windows.push(Window { width_ms, end_ms, spans });
     }
 
-    /// Deletes the windows that end after `from_ms` and not after `to_ms`. Those that are added
-    /// later stay.
+    /// Deletes the windows that end after `from_ms` and not after `to_ms`. Windows that are added
+    /// later are not affected.
     pub fn delete(&mut self, timeline: &Timeline, from_ms: i64, to_ms: i64) {
         let delete = Delete { from_ms, to_ms };
         self.windows.retain(|window| !delete.contains(window.stored_end_ms(timeline)));
         self.deletes.push(delete);
     }
 
-    /// The windows in the range that ends at `time_ms`. `None` if the counter has no sample there,
-    /// and so no value.
+    /// Returns the windows in the range that ends at `time_ms`, or `None` if the counter has no
+    /// sample in that range, and so no value.
     pub fn range(
         &self,
         timeline: &Timeline,
@@ -56,7 +56,8 @@ impl<T> Counter<T> {
     ) -> Option<Covered<'_, T>> {
         let mut has_sample = false;
         let mut windows = Vec::new();
-        for window in self.windows.iter().filter(|of| of.end_ms > timeline.expired_until_ms) {
+        for window in self.windows.iter().filter(|window| window.end_ms > timeline.expired_until_ms)
+        {
             let boundaries = timeline.boundaries(window.width_ms, time_ms, range_ms);
             let end_ms = window.stored_end_ms(timeline);
             if boundaries.first_ms < end_ms && end_ms <= boundaries.last_ms {
@@ -67,8 +68,9 @@ impl<T> Counter<T> {
         has_sample.then_some(Covered { range_ms, windows })
     }
 
-    /// A window gives a sample at each boundary from its start until the idle time after its end,
-    /// except in deleted ranges that it is not in.
+    /// Whether a window gives the counter a sample in this range. It gives one at each boundary
+    /// from its start until the idle time after its end, except in deleted ranges that it is not
+    /// in.
     fn gives_sample(&self, timeline: &Timeline, window: &Window<T>, range: Boundaries) -> bool {
         let end_ms = window.stored_end_ms(timeline);
         let width_ms = timeline.width_ms(window.width_ms, end_ms);
@@ -94,7 +96,8 @@ impl<'a, T> Covered<'a, T> {
         self.windows.iter().map(|(spans, _)| *spans)
     }
 
-    /// `amount` returns what the spans of a window add to the counter.
+    /// The result of `increase` over the range. `amount` returns what the spans of a window add to
+    /// the counter.
     pub fn increase(&self, amount: impl Fn(&T) -> f64) -> f64 {
         let mut increase = 0.0;
         for (spans, Boundaries { first_ms, last_ms, is_short }) in &self.windows {
@@ -105,7 +108,7 @@ impl<'a, T> Covered<'a, T> {
         increase
     }
 
-    /// The increase in a second.
+    /// The result of `rate` over the range: the increase per second.
     pub fn rate(&self, amount: impl Fn(&T) -> f64) -> f64 {
         let mut rate = 0.0;
         for (spans, Boundaries { first_ms, last_ms, .. }) in &self.windows {

@@ -10,7 +10,7 @@ pub const BUCKETS: usize = BOUNDS_MS.len() + 1;
 pub(crate) static BOUNDS_NS: LazyLock<[u64; 16]> =
     LazyLock::new(|| BOUNDS_MS.map(|ms| ms * 1_000_000));
 
-/// The product counts one span as this many units.
+/// The weight of one span in the product's counts and sums, which are fixed-point numbers.
 const SPAN_WEIGHT: u64 = 1024;
 
 /// What some spans add up to. The default value is empty and has the default buckets.
@@ -21,13 +21,13 @@ pub struct Delta {
     pub sum_us: u128,
     /// The number of spans in each bucket, not cumulative.
     pub buckets: Vec<u64>,
-    /// The sum of the indexes of the spans' buckets on the fine grid. It differs if a span is in
-    /// another fine bucket.
+    /// A checksum of the fine histogram: the sum of the indexes of the spans' fine buckets. It
+    /// differs if a span is in another fine bucket.
     pub grid_sum: u64,
 }
 
-/// The index of the first bound that is at least this duration, among 2^-20 s, 2^(-20 + 1/8) s, …,
-/// 2^17 s.
+/// Returns the index of a duration's fine bucket: that of the first bound which is at least the
+/// duration, among 2^-20 s, 2^(-20 + 1/8) s, …, 2^17 s.
 fn grid_index(duration_ns: u64) -> u64 {
     ((8.0 * (duration_ns as f64 / 1e9).log2()).ceil() + 160.0).clamp(0.0, 297.0) as u64
 }
@@ -44,8 +44,9 @@ impl Delta {
         delta
     }
 
-    /// Converts counts from the units of the product. Each of `buckets` is a duration inside a fine
-    /// bucket, with that bucket's units. Panics if a count is not a whole number of spans.
+    /// Builds a delta from the product's weighted counts, in which one span is 1,024 units. Each of
+    /// `buckets` is a duration in nanoseconds inside a fine bucket, with that bucket's units.
+    /// Panics if a count is not a whole number of spans.
     pub fn from_weighted(
         count: u64,
         sum: u128,

@@ -74,8 +74,12 @@ impl<G: Clone + Debug + Ord> Tally<G> {
 
     /// The number of spans of each group, in all windows together.
     pub fn spans_by_group(&self) -> BTreeMap<G, u64> {
-        let spans = |windows: &BTreeMap<_, Delta>| windows.values().map(|delta| delta.count).sum();
-        self.groups.iter().map(|(group, windows)| (group.clone(), spans(windows))).collect()
+        self.groups
+            .iter()
+            .map(|(group, windows)| {
+                (group.clone(), windows.values().map(|delta| delta.count).sum())
+            })
+            .collect()
     }
 
     /// Describes the first delta in which this tally has a lower count, sum or bucket than `least`.
@@ -106,7 +110,9 @@ impl<G> Default for Tally<G> {
 
 fn sum<'a>(deltas: impl Iterator<Item = &'a Delta>) -> Delta {
     let mut total = Delta::default();
-    deltas.for_each(|delta| total.add(delta));
+    for delta in deltas {
+        total.add(delta);
+    }
     total
 }
 

@@ -2,10 +2,11 @@
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 3_600_000;
-/// A query is moved back to the completeness time by at most this much.
+/// The most by which the time of a query is moved back to the completeness time.
 pub const MAX_HOLD_MS: i64 = 60_000;
 
-/// What all counters of a tenant have in common.
+/// The times that all counters of a tenant share: up to when their data is complete, rolled up and
+/// expired.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeline {
     pub complete_to_ms: i64,
@@ -40,7 +41,8 @@ impl Timeline {
         }
     }
 
-    /// The width of the stored window that contains a time, if edges sent windows of `sent_ms`.
+    /// The width of the stored window that contains a time, if edges sent windows that are
+    /// `sent_ms` wide. Rollups make it a minute or an hour.
     pub(crate) fn width_ms(&self, sent_ms: i64, time_ms: i64) -> i64 {
         if time_ms <= self.hours_until_ms {
             HOUR_MS

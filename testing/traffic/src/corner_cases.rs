@@ -11,14 +11,14 @@ const SERVICES: usize = 5;
 const NAMES: usize = 10;
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// How long ago the late windows are, before the start of the run.
+/// The ages of the windows that get late spans, in seconds before the start of the test.
 const LATE_SECONDS: [u64; 8] = [120, 330, 900, 2_040, 3_700, 7_260, 14_000, 36_000];
 /// An age that exceeds every lateness limit.
 const TOO_LATE_NS: u64 = 40 * 24 * 3600 * SECOND_NS;
 
 pub type Tally = tributary_oracle::Tally<GroupId>;
 
-/// The index of a group among those of the run.
+/// The index of a group among the [`Groups`] of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub usize);
 
@@ -32,10 +32,11 @@ impl GroupId {
     }
 }
 
-/// The groups of a run, which no other run uses.
+/// The groups to which a test sends spans. No other test uses them.
 #[derive(Clone, Debug)]
 pub struct Groups {
-    run: String,
+    /// The prefix of the service names, which is unique to the test.
+    prefix: String,
 }
 
 /// The labels that identify a group's series.
@@ -50,13 +51,13 @@ pub struct Series {
 impl Groups {
     pub const COUNT: usize = SERVICES * NAMES;
 
-    pub fn new(run: &str) -> Self {
-        Groups { run: run.to_owned() }
+    pub fn new(prefix: &str) -> Self {
+        Groups { prefix: prefix.to_owned() }
     }
 
-    /// A pattern for `service_name` that matches this run's services only.
+    /// A pattern for `service_name` that matches only the services of these groups.
     pub fn services(&self) -> String {
-        format!("{}-.*", self.run)
+        format!("{}-.*", self.prefix)
     }
 
     pub fn series(&self, group: GroupId) -> Series {
@@ -69,7 +70,7 @@ impl Groups {
     }
 
     fn service(&self, group: GroupId) -> String {
-        format!("{}-{}", self.run, group.0 % SERVICES)
+        format!("{}-{}", self.prefix, group.0 % SERVICES)
     }
 }
 
@@ -85,7 +86,7 @@ pub struct Drawn {
 
 /// Draws up to 400 spans of one or two services. One request in ten also has spans that are too
 /// late.
-pub fn draw(groups: &Groups, run_began_ns: u64, now_ns: u64, seed: u64) -> Drawn {
+pub fn draw(groups: &Groups, test_began_ns: u64, now_ns: u64, seed: u64) -> Drawn {
     let rng = &mut Rng::new(seed);
     let mut drawn = Drawn::default();
     let has_rejected = rng.one_in(10);
@@ -98,7 +99,7 @@ pub fn draw(groups: &Groups, run_began_ns: u64, now_ns: u64, seed: u64) -> Drawn
         let service = rng.below(SERVICES);
         let mut spans = Vec::new();
         for _ in 0..count {
-            let end_ns = draw_end(run_began_ns, now_ns, rng);
+            let end_ns = draw_end(test_began_ns, now_ns, rng);
             spans.push(drawn.counted_span(groups, service, end_ns, rng));
         }
         if has_rejected {
@@ -156,15 +157,15 @@ fn draw_duration(rng: &mut Rng) -> Option<u64> {
     })
 }
 
-fn draw_end(run_began_ns: u64, now_ns: u64, rng: &mut Rng) -> u64 {
+fn draw_end(test_began_ns: u64, now_ns: u64, rng: &mut Rng) -> u64 {
     let window_ns = WINDOW_MS as u64 * 1_000_000;
     match rng.below(20) {
         0..=11 => now_ns - rng.between(0..SECOND_NS),
         12..=14 => now_ns - rng.between(0..20 * SECOND_NS),
         15 => now_ns / window_ns * window_ns,
         16 => now_ns + rng.between(0..SECOND_NS),
-        17 => run_began_ns - rng.between(0..180 * SECOND_NS),
-        _ => run_began_ns - rng.one_of(&LATE_SECONDS) * SECOND_NS - rng.between(0..5 * SECOND_NS),
+        17 => test_began_ns - rng.between(0..180 * SECOND_NS),
+        _ => test_began_ns - rng.one_of(&LATE_SECONDS) * SECOND_NS - rng.between(0..5 * SECOND_NS),
     }
 }
 
@@ -198,8 +199,8 @@ mod tests {
     #[test]
     fn every_group_has_series_of_its_own() {
         let groups = Groups::new("run");
-        let all: HashSet<_> = (0..Groups::COUNT).map(|n| groups.series(GroupId(n))).collect();
-        assert_eq!(all.len(), Groups::COUNT);
+        let series: HashSet<_> = (0..Groups::COUNT).map(|n| groups.series(GroupId(n))).collect();
+        assert_eq!(series.len(), Groups::COUNT);
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub fn integer(key: &str, value: i64) -> KeyValue {
 }
 
 pub fn resource(attributes: impl IntoIterator<Item = KeyValue>) -> Resource {
-    Resource { attributes: Vec::from_iter(attributes), ..Default::default() }
+    Resource { attributes: attributes.into_iter().collect(), ..Default::default() }
 }
 
 pub fn span(name: &str, start_time_unix_nano: u64, end_time_unix_nano: u64) -> Span {
@@ -53,14 +53,14 @@ pub fn service_spans(service: &str, spans: impl IntoIterator<Item = Span>) -> Re
 
 /// Spans in one scope, without a resource.
 pub fn without_resource(spans: impl IntoIterator<Item = Span>) -> ResourceSpans {
-    let scope = ScopeSpans { spans: Vec::from_iter(spans), ..Default::default() };
+    let scope = ScopeSpans { spans: spans.into_iter().collect(), ..Default::default() };
     ResourceSpans { scope_spans: vec![scope], ..Default::default() }
 }
 
 pub fn trace_request(
     resources: impl IntoIterator<Item = ResourceSpans>,
 ) -> ExportTraceServiceRequest {
-    ExportTraceServiceRequest { resource_spans: Vec::from_iter(resources) }
+    ExportTraceServiceRequest { resource_spans: resources.into_iter().collect() }
 }
 
 /// Encodes a trace request in protobuf.
@@ -77,7 +77,7 @@ pub fn metrics_request(
     resource: Option<Resource>,
     metrics: impl IntoIterator<Item = Metric>,
 ) -> ExportMetricsServiceRequest {
-    let scope = ScopeMetrics { metrics: Vec::from_iter(metrics), ..Default::default() };
+    let scope = ScopeMetrics { metrics: metrics.into_iter().collect(), ..Default::default() };
     let metrics = ResourceMetrics { resource, scope_metrics: vec![scope], ..Default::default() };
     ExportMetricsServiceRequest { resource_metrics: vec![metrics] }
 }

@@ -12,7 +12,8 @@ impl Rng {
         Rng(seed)
     }
 
-    /// Returns a generator whose sequence is far from those of other numbers.
+    /// Returns a generator that is seeded with a hash of `number`, so that consecutive numbers give
+    /// unrelated sequences.
     pub fn scattered(number: u64) -> Self {
         Rng(mix(number ^ STEP))
     }
@@ -60,7 +61,7 @@ impl Rng {
 
     /// Draws from a Poisson distribution, by Knuth's method.
     pub fn poisson(&mut self, mean: f64) -> u64 {
-        // Two halves add up to the whole, and `exp` of no part comes near 0.
+        // The sum of two Poisson draws is a Poisson draw. Splitting keeps `exp(-mean)` far from 0.
         if mean > 64.0 {
             return self.poisson(mean / 2.0) + self.poisson(mean / 2.0);
         }

@@ -30,5 +30,5 @@ fn the_company_stays_the_same() {
 }
 
 fn checksum(requests: impl IntoIterator<Item = Vec<u8>>) -> u32 {
-    crc32fast::hash(&Vec::from_iter(requests).concat())
+    crc32fast::hash(&requests.into_iter().flatten().collect::<Vec<_>>())
 }

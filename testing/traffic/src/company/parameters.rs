@@ -50,7 +50,7 @@ impl Company {
         (self.regions > 1).then(|| REGIONS[region as usize])
     }
 
-    /// The address of a pod, in 10.0.0.0/8. Each deployment takes new ones.
+    /// The address of a pod, in 10.0.0.0/8. The pods of each deployment get new addresses.
     pub fn address(&self, Instance { service, version, pod }: Instance) -> Ipv4Addr {
         let number = (version * self.services + service) * self.pods + pod;
         Ipv4Addr::from_bits((10 << 24) | (number % (1 << 24)))

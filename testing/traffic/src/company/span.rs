@@ -34,7 +34,7 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Peer {
     Service(u32),
-    /// The span has the address of this pod.
+    /// The span names its callee only by the address of this pod.
     Pod(Instance),
 }
 

@@ -10,7 +10,7 @@ use crate::Rng;
 
 const SERVICE_EXPONENT: f64 = 0.8;
 const OPERATION_EXPONENT: f64 = 1.0;
-/// One in so many operations is a call.
+/// One in this number of operations is a call to another service.
 const OPERATIONS_PER_CALL: u32 = 4;
 const CALLEES: u32 = 3;
 const SPANS_PER_FAILURE: usize = 200;
@@ -24,7 +24,7 @@ pub struct Traffic {
     operations: Zipf,
 }
 
-/// The cumulative weights of the ranks.
+/// A Zipf distribution, stored as the cumulative weights of its ranks.
 struct Zipf(Vec<f64>);
 
 impl Traffic {
@@ -36,7 +36,8 @@ impl Traffic {
         }
     }
 
-    /// The spans that end within a second since 1970: exactly `spans_per_second`.
+    /// Draws the spans that end within this second since 1970. There are exactly
+    /// `spans_per_second`.
     pub fn spans(&self, second: u32) -> Vec<Span> {
         let mut rng = Rng::scattered(second.into());
         let wanted = self.company.spans_per_second as usize;
@@ -100,11 +101,12 @@ impl Traffic {
 impl Zipf {
     fn new(ranks: u32, exponent: f64) -> Self {
         let mut sum = 0.0;
-        let add = |rank| {
+        let mut cumulative = Vec::with_capacity(ranks as usize);
+        for rank in 1..=ranks {
             sum += f64::from(rank).powf(-exponent);
-            sum
-        };
-        Zipf((1..=ranks).map(add).collect())
+            cumulative.push(sum);
+        }
+        Zipf(cumulative)
     }
 
     fn draw(&self, rng: &mut Rng) -> u32 {
@@ -117,7 +119,7 @@ fn is_call(operation: u32) -> bool {
     operation % OPERATIONS_PER_CALL == OPERATIONS_PER_CALL - 1
 }
 
-/// An id of zeros would be invalid.
+/// Draws a span id. It is never all zeros, which would be invalid.
 fn span_id(rng: &mut Rng) -> [u8; 8] {
     rng.next_u64().max(1).to_be_bytes()
 }
@@ -152,7 +154,7 @@ mod tests {
     #[test]
     fn a_third_of_the_calls_go_to_the_address_of_the_pod_that_serves_them() {
         let traffic = Traffic::new(COMPANY);
-        let spans = Vec::from_iter((START..START + 60).flat_map(|second| traffic.spans(second)));
+        let spans: Vec<_> = (START..START + 60).flat_map(|second| traffic.spans(second)).collect();
         let servers = spans.iter().filter(|span| span.role == Role::Server);
         let served_by: HashMap<_, _> = servers
             .filter_map(|span| Some(((span.trace_id, span.parent_id?), span.instance)))

@@ -26,15 +26,12 @@ impl Iterator for Feed {
 
     fn next(&mut self) -> Option<Window> {
         let mut end_ms = None;
-        let deltas: Option<Vec<Delta>> = self
-            .histories
-            .iter_mut()
-            .map(|history| {
-                let (end, delta) = history.next()?;
-                end_ms = Some(end);
-                Some(delta)
-            })
-            .collect();
-        Some(Window { end_ms: end_ms?, deltas: deltas? })
+        let mut deltas = Vec::with_capacity(self.histories.len());
+        for history in &mut self.histories {
+            let (end, delta) = history.next()?;
+            end_ms = Some(end);
+            deltas.push(delta);
+        }
+        Some(Window { end_ms: end_ms?, deltas })
     }
 }

@@ -6,7 +6,7 @@ use super::law::Law;
 use super::shape::{Shape, WINDOW_MS};
 use crate::Rng;
 
-/// The windows of a shape with what is in them, by their ends.
+/// An iterator over the windows of one group. It yields the end of each window with its delta.
 pub struct History {
     law: Law,
     rng: Rng,

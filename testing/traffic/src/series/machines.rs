@@ -27,7 +27,8 @@ pub struct Fleet {
     pub from: u32,
 }
 
-/// The requests of a fleet in the order of time, compressed with snappy.
+/// An iterator over the remote write requests of a fleet, in the order of time and compressed with
+/// snappy.
 pub struct Scrapes {
     fleet: Fleet,
     series: Vec<Series>,
@@ -39,8 +40,9 @@ pub struct Scrapes {
 
 /// A series that every machine has.
 struct Series {
-    /// The encoded labels that are sorted before `instance`, and those after `job`.
+    /// The encoded labels whose names are sorted before `instance`.
     before: Vec<u8>,
+    /// The encoded labels whose names are sorted after `job`.
     after: Vec<u8>,
     kind: Kind,
 }
@@ -62,7 +64,7 @@ impl Scrapes {
         let series = series_of_a_machine();
         let mut rng = Rng::new(1);
         let count = (fleet.requests * MACHINES_PER_REQUEST) as usize * series.len();
-        let values = Vec::from_iter((0..count).map(|_| rng.below(1 << 30) as f64));
+        let values: Vec<_> = (0..count).map(|_| rng.below(1 << 30) as f64).collect();
         Scrapes { fleet, series, values, rng, next_request: 0 }
     }
 
@@ -128,11 +130,12 @@ impl Kind {
     }
 }
 
-/// As on a real machine, more than half of the series never change.
+/// Returns the 1,000 series that every machine has. As on a real machine, more than half of them
+/// never change.
 fn series_of_a_machine() -> Vec<Series> {
-    let mut all = Vec::new();
+    let mut series = Vec::new();
     let mut add = |name: &str, labels: &[(&str, &str)], kind| {
-        all.push(Series::new(name, labels, kind));
+        series.push(Series::new(name, labels, kind));
     };
     let every_other = |number: u32, kind| [kind, Kind::Constant][number as usize % 2];
     for cpu in (0..8).map(|number: u32| number.to_string()) {
@@ -174,7 +177,7 @@ fn series_of_a_machine() -> Vec<Series> {
             add("node_systemd_unit_state", &[("name", &unit), ("state", state)], Kind::Constant);
         }
     }
-    all
+    series
 }
 
 #[cfg(test)]
@@ -188,7 +191,7 @@ mod tests {
             received(Scrapes::of(Fleet { requests: 2, interval: 5, scrapes: 2, from: 100 }));
         assert_eq!(received.len(), 20_000);
         for (labels, points) in &received {
-            let times = Vec::from_iter(points.keys().copied());
+            let times: Vec<_> = points.keys().copied().collect();
             assert!((100_000..105_000).contains(&times[0]), "{labels}");
             assert_eq!(times, [times[0], times[0] + 5000], "{labels}");
             assert!(!labels.contains("_total") || points.values().is_sorted(), "{labels}");

@@ -16,7 +16,8 @@ pub(super) fn series(group: &Group) -> Vec<Vec<u8>> {
     rest.iter().map(|name| labels(group, name, None)).chain(buckets).collect()
 }
 
-/// Returns the values that a scrape would find for these totals.
+/// Returns the value of each of a group's series, as a scrape would find it when the group has
+/// these totals.
 pub(super) fn values(total: &Delta) -> impl Iterator<Item = f64> {
     let buckets = total.buckets.iter().scan(0, |below, calls| {
         *below += calls;

@@ -12,7 +12,8 @@ use super::shape::Shape;
 use super::survey::Survey;
 use crate::protobuf::sample;
 
-/// Requests in time order, snappy as the protocol wants it. Each holds some windows of all groups.
+/// An iterator over the remote write requests of a feed, in the order of time and compressed with
+/// snappy. Each request has some windows of all groups.
 pub struct Requests {
     feed: Feed,
     survey: Survey,
@@ -26,7 +27,7 @@ struct Scraped {
     /// The encoded labels of each series.
     series: Vec<Vec<u8>>,
     total: Delta,
-    /// Samples of this request by series, encoded.
+    /// The encoded samples of each series for the request that is being built.
     samples: Vec<Vec<u8>>,
 }
 
@@ -36,7 +37,7 @@ impl Requests {
         Requests {
             feed: Feed::of(shape),
             survey: Survey::of(shape),
-            groups: shape.catalogue().groups().iter().map(Scraped::of).collect(),
+            groups: shape.catalogue().groups().iter().map(Scraped::new).collect(),
             windows: windows.max(1),
             message: Vec::new(),
         }
@@ -69,7 +70,9 @@ impl Iterator for Requests {
                     None => break,
                 }
             }
-            self.groups.iter_mut().for_each(|group| group.write(&mut self.message));
+            for group in &mut self.groups {
+                group.write(&mut self.message);
+            }
         }
         let packed = snap::raw::Encoder::new().compress_vec(&self.message);
         Some(packed.expect("a request is far below snappy's limit of 4 GiB"))
@@ -77,7 +80,7 @@ impl Iterator for Requests {
 }
 
 impl Scraped {
-    fn of(group: &crate::spans::Group) -> Self {
+    fn new(group: &crate::spans::Group) -> Self {
         let series = names::series(group);
         Scraped { samples: vec![Vec::new(); series.len()], series, total: Delta::default() }
     }
@@ -172,8 +175,8 @@ pub(super) mod tests {
         let samples: usize = received.values().map(BTreeMap::len).sum();
         assert_eq!(samples as u64, summary.samples);
         let sum_at = |name: &str, end_ms: i64| -> f64 {
-            let of_name = received.iter().filter(|(labels, _)| labels.contains(name));
-            of_name.map(|(_, points)| points[&end_ms]).sum()
+            let matching = received.iter().filter(|(labels, _)| labels.contains(name));
+            matching.map(|(_, points)| points[&end_ms]).sum()
         };
         let tally = &summary.tally;
         assert_eq!(sum_at("calls_total,", shape.end_ms()), tally.count as f64);

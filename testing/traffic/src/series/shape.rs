@@ -47,7 +47,7 @@ pub const WINDOW_MS: i64 = 15_000;
 
 const WINDOWS_AN_HOUR: u32 = 240;
 const HOUR_MS: i64 = WINDOWS_AN_HOUR as i64 * WINDOW_MS;
-/// 2026-10-01, 0:00 UTC.
+/// The end of the month around which a feed lies: 2026-10-01, 0:00 UTC.
 const MONTHS_END_MS: i64 = 1_790_812_800_000;
 
 impl Shape {
@@ -58,7 +58,7 @@ impl Shape {
         Ok(self.spans().check()?)
     }
 
-    /// The groups, which are those of the span generator.
+    /// Returns the feed's groups, which are the same as those of the span generator.
     pub fn catalogue(&self) -> Catalogue {
         Catalogue::new(&self.spans(), self.seed)
     }
@@ -80,7 +80,7 @@ impl Shape {
         self.start_ms() + i64::from(self.hours) * HOUR_MS
     }
 
-    /// Where one month's windows end and the next one's begin.
+    /// The time in the middle of the feed at which one month ends and the next begins.
     pub fn months_end_ms(&self) -> i64 {
         MONTHS_END_MS
     }

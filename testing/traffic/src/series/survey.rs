@@ -10,8 +10,9 @@ use super::feed::Window;
 use super::shape::Shape;
 use crate::spans::Catalogue;
 
-/// Series that Prometheus keeps for a group with the default bounds: calls, sum, count, and the
-/// buckets. Tributary's fine buckets add none, or the stores' bytes per sample could not be compared.
+/// The number of series that Prometheus keeps for a group with the default bounds: calls, sum,
+/// count, and the buckets. Tributary's fine buckets add none, or the stores' bytes per sample could
+/// not be compared.
 const SERIES_PER_GROUP: u64 = 3 + BOUNDS_MS.len() as u64 + 1;
 
 pub struct Survey {
@@ -20,9 +21,9 @@ pub struct Survey {
     totals: Vec<Delta>,
     windows: u64,
     end_ms: i64,
-    /// (group, window) pairs since the group's first call.
+    /// The number of (group, window) pairs, from each group's first call on.
     scraped: u64,
-    /// (group, window) pairs with a call.
+    /// The number of (group, window) pairs that have a call.
     filled: u64,
     used_buckets: u64,
     mostly_used: u64,
@@ -38,7 +39,7 @@ pub struct Summary {
     /// The number of samples that scrapes in every window would yield, from each group's first call
     /// on.
     pub samples: u64,
-    /// (group, window) pairs with a call.
+    /// The number of (group, window) pairs that have a call.
     pub filled: u64,
     /// The share of all (group, window) pairs that have a call.
     pub filled_share: f64,
@@ -110,9 +111,9 @@ impl Survey {
     fn tally(&self) -> Tally {
         let mut total = Delta::empty(self.bounds_ns.len() + 1);
         let mut services = BTreeMap::new();
-        for (group, of_group) in self.catalogue.groups().iter().zip(&self.totals) {
-            total.add(of_group);
-            *services.entry(group.service.clone()).or_default() += of_group.count;
+        for (group, group_total) in self.catalogue.groups().iter().zip(&self.totals) {
+            total.add(group_total);
+            *services.entry(group.service.clone()).or_default() += group_total.count;
         }
         let Delta { count, sum_us, buckets, .. } = total;
         let bounds_ms = self.bounds_ns.iter().map(|ns| *ns as f64 / 1e6).collect();
@@ -129,7 +130,9 @@ mod tests {
     fn survey(variant: Variant) -> Summary {
         let shape = Shape { groups: 20, hours: 24, seed: 1, variant, bounds_ns: None };
         let mut found = Survey::of(&shape);
-        Feed::of(&shape).for_each(|window| found.add(&window));
+        for window in Feed::of(&shape) {
+            found.add(&window);
+        }
         let summary = found.summary();
         println!(
             "{variant:?}: {:.4} of the windows have calls, {:.1} each, {:.1} buckets used; {:.3} use most",
@@ -161,7 +164,7 @@ mod tests {
         let sparse = survey(Variant::Sparse);
         assert!(sparse.filled_share < 0.2 && sparse.used_buckets < 2.0, "{sparse:?}");
         // A group is not scraped before its first call.
-        let all = sparse.windows * 20 * 20;
-        assert!((all / 2..all).contains(&sparse.samples), "{sparse:?}");
+        let most = sparse.windows * 20 * 20;
+        assert!((most / 2..most).contains(&sparse.samples), "{sparse:?}");
     }
 }

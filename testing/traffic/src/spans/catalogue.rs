@@ -6,7 +6,7 @@
 use super::shape::Shape;
 use crate::Rng;
 
-/// Numbers the groups of a catalogue, from 0.
+/// The index of a group in its catalogue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupIndex(pub u32);
 
@@ -33,13 +33,13 @@ pub struct Group {
     pub name: String,
     pub kind: Kind,
     pub status: Status,
-    /// `http.request.method`, of the span.
+    /// The span's attribute `http.request.method`.
     pub method: &'static str,
-    /// `http.route`, of the span.
+    /// The span's attribute `http.route`.
     pub route: String,
-    /// `http.response.status_code`, of the span.
+    /// The span's attribute `http.response.status_code`.
     pub status_code: u16,
-    /// `deployment.environment.name`, of the resource.
+    /// The resource's attribute `deployment.environment.name`.
     pub environment: &'static str,
 }
 
@@ -56,7 +56,8 @@ pub(super) struct Service {
 }
 
 pub(super) struct Operation {
-    /// The group of the operation's first outcome. That of the second outcome is the next one.
+    /// The index of the group of the operation's first outcome. A second outcome has the next
+    /// index.
     group: u32,
     /// The mean of the logarithm of the operation's durations in nanoseconds.
     pub(super) mean_ln_ns: f64,
@@ -73,7 +74,7 @@ const THINGS: [&str; 10] = [
     "items", "lists", "users", "prices", "orders", "events", "quotes", "labels", "offers", "tokens",
 ];
 /// The method, the status code on success, and the span kind of each type of operation.
-const DOINGS: [(&str, u16, Kind); 8] = [
+const OPERATION_TYPES: [(&str, u16, Kind); 8] = [
     ("GET", 200, Kind::Server),
     ("GET", 200, Kind::Client),
     ("POST", 201, Kind::Server),
@@ -112,7 +113,7 @@ impl Catalogue {
     }
 
     fn add_groups(&mut self, service: &Service, operation: usize) {
-        let (method, success, kind) = DOINGS[operation % DOINGS.len()];
+        let (method, success, kind) = OPERATION_TYPES[operation % OPERATION_TYPES.len()];
         let route = format!("/v{}/{}/{{id}}", operation / 10, THINGS[operation % THINGS.len()]);
         let ok = Group {
             service: service.name.clone(),
@@ -141,7 +142,8 @@ impl Catalogue {
         &self.groups[index.0 as usize]
     }
 
-    /// The group of an operation, or of its failure where it has both outcomes.
+    /// Returns the group in which a span of an operation counts. `failed` matters only if
+    /// operations have two outcomes.
     pub(super) fn outcome(&self, operation: &Operation, failed: bool) -> GroupIndex {
         GroupIndex(operation.group + u32::from(failed && self.outcomes == 2))
     }
@@ -166,8 +168,11 @@ mod tests {
     fn every_group_differs_with_and_without_dimensions() {
         for shape in [Shape::default(), Shape::of(50, 20_000), Shape::wide(512)] {
             let catalogue = Catalogue::new(&shape, 1);
-            let four = |g: &Group| (g.service.clone(), g.name.clone(), g.kind, g.status);
-            let without: BTreeSet<_> = catalogue.groups().iter().map(four).collect();
+            let without: BTreeSet<_> = catalogue
+                .groups()
+                .iter()
+                .map(|g: &Group| (g.service.clone(), g.name.clone(), g.kind, g.status))
+                .collect();
             let with: BTreeSet<_> = catalogue.groups().iter().collect();
             assert_eq!((without.len(), with.len()), (shape.groups(), shape.groups()));
         }

@@ -9,7 +9,7 @@ pub(super) struct Deck {
 }
 
 impl Deck {
-    pub(super) fn of(size: usize) -> Self {
+    pub(super) fn new(size: usize) -> Self {
         let cards: Vec<u32> = (0..).take(size).collect();
         Deck { drawn: cards.len(), cards }
     }

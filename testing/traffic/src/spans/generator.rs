@@ -24,13 +24,14 @@ pub struct Generator {
     scratch: Scratch,
 }
 
-/// A request's messages, outermost first. Each is written apart: see [`Piece`].
+/// Reusable buffers for the nested messages of a request, outermost first. Each message is written
+/// separately: see [`Piece`].
 #[derive(Default)]
 struct Scratch {
     request: Piece,
-    of_resource: Piece,
+    resource_spans: Piece,
     resource: Piece,
-    of_scope: Piece,
+    scope_spans: Piece,
     scope: Piece,
     span: Piece,
     part: Piece,
@@ -43,7 +44,8 @@ pub struct Batch {
     pub catalogue: Catalogue,
 }
 
-/// Spans end in the second before the end that the request is stamped with.
+/// The length of the period in which the spans of a request end. It ends at the time with which the
+/// request is stamped.
 const ENDS_WITHIN_NS: usize = 1_000_000_000;
 const LONGEST_NS: f64 = 60e9;
 const SPANS_A_TRACE: usize = 4;
@@ -56,8 +58,8 @@ impl Generator {
         Ok(Generator {
             catalogue: Catalogue::new(&shape, seed),
             rng: Rng::new(seed),
-            resources: Deck::of(shape.services * shape.instances),
-            operations: (0..shape.services).map(|_| Deck::of(shape.names * cards)).collect(),
+            resources: Deck::new(shape.services * shape.instances),
+            operations: (0..shape.services).map(|_| Deck::new(shape.names * cards)).collect(),
             pairs: Pairs::default(),
             scratch: Scratch::default(),
             shape,
@@ -72,7 +74,7 @@ impl Generator {
         &self.catalogue
     }
 
-    /// The next request. Its ids and times are zero until it is stamped.
+    /// Generates the next request. Its ids and times are zero until it is stamped.
     pub fn request(&mut self) -> Request {
         self.scratch.request.clear();
         let mut left = self.shape.spans;
@@ -88,18 +90,18 @@ impl Generator {
         let drawn = self.resources.draw(&mut self.rng);
         let service = drawn / self.shape.instances;
         let instance = drawn % self.shape.instances;
-        let Scratch { of_resource, resource, .. } = &mut self.scratch;
+        let Scratch { resource_spans, resource, .. } = &mut self.scratch;
         resource.clear();
-        let Some(of) = self.catalogue.services.get(service) else { return };
-        let pod = format!("{}-5c9d7f6b4-{:05x}", of.name, service * 4099 + instance);
-        resource.pair(1, "service.name", &of.name);
+        let Some(entry) = self.catalogue.services.get(service) else { return };
+        let pod = format!("{}-5c9d7f6b4-{:05x}", entry.name, service * 4099 + instance);
+        resource.pair(1, "service.name", &entry.name);
         resource.pair(1, "service.version", "1.4.2");
-        resource.pair(1, "service.instance.id", &format!("{}.{instance}", of.name));
-        resource.pair(1, "deployment.environment.name", of.environment);
+        resource.pair(1, "service.instance.id", &format!("{}.{instance}", entry.name));
+        resource.pair(1, "deployment.environment.name", entry.environment);
         resource.pair(1, "k8s.pod.name", &pod);
         resource.pair(1, "telemetry.sdk.language", "go");
-        of_resource.clear();
-        of_resource.put(1, resource);
+        resource_spans.clear();
+        resource_spans.put(1, resource);
         // A server's instrumentation and its client's: two scopes, where there are spans for both.
         let second = if spans >= 16 { spans / 4 } else { 0 };
         for ((name, version), spans) in SCOPES.into_iter().zip([spans - second, second]) {
@@ -107,23 +109,23 @@ impl Generator {
                 self.scope_spans(service, name, version, spans);
             }
         }
-        let Scratch { request, of_resource, .. } = &mut self.scratch;
-        of_resource.text(3, "https://opentelemetry.io/schemas/1.26.0");
-        request.put(1, of_resource);
+        let Scratch { request, resource_spans, .. } = &mut self.scratch;
+        resource_spans.text(3, "https://opentelemetry.io/schemas/1.26.0");
+        request.put(1, resource_spans);
     }
 
     fn scope_spans(&mut self, service: usize, name: &str, version: &str, spans: usize) {
-        let Scratch { of_scope, scope, .. } = &mut self.scratch;
+        let Scratch { scope_spans, scope, .. } = &mut self.scratch;
         scope.clear();
         scope.text(1, name);
         scope.text(2, version);
-        of_scope.clear();
-        of_scope.put(1, scope);
+        scope_spans.clear();
+        scope_spans.put(1, scope);
         for nth in 0..spans {
             self.span(service, nth.is_multiple_of(SPANS_A_TRACE));
         }
-        let Scratch { of_resource, of_scope, .. } = &mut self.scratch;
-        of_resource.put(2, of_scope);
+        let Scratch { resource_spans, scope_spans, .. } = &mut self.scratch;
+        resource_spans.put(2, scope_spans);
     }
 
     fn span(&mut self, service: usize, begins_trace: bool) {
@@ -141,7 +143,7 @@ impl Generator {
             before_ns: rng.below(ENDS_WITHIN_NS) as u64,
             ..Mark::default()
         };
-        let Scratch { of_scope, span, part, .. } = &mut self.scratch;
+        let Scratch { scope_spans, span, part, .. } = &mut self.scratch;
         span.clear();
         mark.trace_id = span.reserve_bytes(1, 16);
         mark.span_id = span.reserve_bytes(2, 8);
@@ -158,7 +160,7 @@ impl Generator {
             mark.event_time = event(span, part, group);
         }
         if rng.one_in(32) {
-            (mark.link, mark.link_span) = link(span, part);
+            link(span, part, &mut mark);
         }
         if group.status == Status::Error {
             part.clear();
@@ -169,7 +171,7 @@ impl Generator {
         // Flags: the trace is sampled, and whether the parent is remote is known.
         span.fixed32(16, 0x101);
         span.marks.push(mark);
-        of_scope.put(2, span);
+        scope_spans.put(2, span);
     }
 }
 
@@ -187,13 +189,15 @@ fn event(span: &mut Piece, part: &mut Piece, group: &Group) -> u32 {
     (span.bytes.len() - part.bytes.len()) as u32 + time
 }
 
-fn link(span: &mut Piece, part: &mut Piece) -> (u32, u32) {
+/// Appends a link to the span, and records the offsets of its two ids in `mark`.
+fn link(span: &mut Piece, part: &mut Piece, mark: &mut Mark) {
     part.clear();
-    let trace = part.reserve_bytes(1, 16);
-    let of = part.reserve_bytes(2, 8);
+    let trace_id = part.reserve_bytes(1, 16);
+    let span_id = part.reserve_bytes(2, 8);
     span.put(13, part);
     let base = (span.bytes.len() - part.bytes.len()) as u32;
-    (base + trace, base + of)
+    mark.link = base + trace_id;
+    mark.link_span = base + span_id;
 }
 
 /// Draws a duration from a log-normal distribution.
@@ -202,7 +206,8 @@ fn duration_ns(operation: &Operation, rng: &mut Rng) -> u64 {
     E.powf(ln).min(LONGEST_NS) as u64
 }
 
-/// `count` requests, the first with ends up to `end_ns` and each further one `step_ns` later.
+/// Generates `count` stamped requests, with their expected counts. The spans of the first end up to
+/// `end_ns`, and those of each further one `step_ns` later.
 pub fn requests(
     shape: &Shape,
     seed: u64,

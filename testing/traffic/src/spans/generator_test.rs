@@ -17,9 +17,9 @@ fn decode(body: &[u8]) -> ExportTraceServiceRequest {
 }
 
 fn spans(request: &ExportTraceServiceRequest) -> impl Iterator<Item = (&[KeyValue], &Span)> {
-    request.resource_spans.iter().flat_map(|of| {
-        let resource = of.resource.as_ref().unwrap().attributes.as_slice();
-        of.scope_spans.iter().flat_map(move |s| s.spans.iter().map(move |span| (resource, span)))
+    request.resource_spans.iter().flat_map(|block| {
+        let resource = block.resource.as_ref().unwrap().attributes.as_slice();
+        block.scope_spans.iter().flat_map(move |s| s.spans.iter().map(move |span| (resource, span)))
     })
 }
 

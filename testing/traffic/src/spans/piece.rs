@@ -58,13 +58,13 @@ impl Piece {
         self.marks.extend(inner.marks.iter().map(|mark| mark.moved(base)));
     }
 
-    /// A `KeyValue` with a text.
+    /// Appends an attribute, a `KeyValue`, whose value is a string.
     pub(super) fn pair(&mut self, field: u32, key: &str, value: &str) {
         self.pair_head(field, key, 1 + encoded_len_varint(value.len() as u64) + value.len());
         self.text(1, value);
     }
 
-    /// A `KeyValue` with an integer.
+    /// Appends an attribute, a `KeyValue`, whose value is an integer.
     pub(super) fn pair_int(&mut self, field: u32, key: &str, value: u64) {
         self.pair_head(field, key, 1 + encoded_len_varint(value));
         self.varint(3, value);

@@ -6,10 +6,11 @@ use tributary_oracle::Tally;
 use super::catalogue::GroupIndex;
 use crate::Rng;
 
-/// The flag for compression and the length, which precede a message in gRPC.
+/// The size of the prefix of a gRPC message: a flag for compression, and the length.
 const GRPC_HEAD_BYTES: usize = 5;
 
-/// The message and, before it, its gRPC head, in one stretch of memory.
+/// An encoded trace request with its gRPC prefix in one buffer, whose ids and times can be
+/// rewritten in place.
 #[derive(Clone)]
 pub struct Request {
     framed: BytesMut,
@@ -109,24 +110,27 @@ impl Request {
 
     /// Returns the group, the duration and the end of each span, in the order of the message.
     pub fn each_span(&self, end_ns: u64) -> impl Iterator<Item = (GroupIndex, u64, u64)> {
-        let of = move |m: &Mark| (GroupIndex(m.group), m.duration_ns, end_ns - m.before_ns);
-        self.marks.iter().map(of)
+        self.marks
+            .iter()
+            .map(move |mark| (GroupIndex(mark.group), mark.duration_ns, end_ns - mark.before_ns))
     }
 
-    /// Counts the spans that the request has when it is stamped with `end_ns`.
+    /// Adds the request's spans to a tally, with the times that they have when it is stamped with
+    /// `end_ns`.
     pub fn add_to(&self, tally: &mut Tally<GroupIndex>, end_ns: u64) {
         for (group, duration_ns, end_ns) in self.each_span(end_ns) {
             tally.add_span(group, end_ns, duration_ns);
         }
     }
 
-    /// Lends the framed bytes out for sending. Until they are given back the request has none.
+    /// Lends out the request's bytes, with the gRPC prefix, for sending. The request is empty until
+    /// [`Request::take_back`] returns them.
     pub fn lend(&mut self) -> Bytes {
         std::mem::take(&mut self.framed).freeze()
     }
 
-    /// Takes the bytes back. Returns whether that was possible without copying: nothing else may
-    /// hold them any more.
+    /// Takes back the bytes that [`Request::lend`] gave out. Returns true if that needed no copy,
+    /// which requires that nothing else still holds them.
     pub fn take_back(&mut self, framed: Bytes) -> bool {
         match framed.try_into_mut() {
             Ok(bytes) => {

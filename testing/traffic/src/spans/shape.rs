@@ -4,13 +4,13 @@ use thiserror::Error;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shape {
-    /// Spans in a request.
+    /// The number of spans in a request.
     pub spans: usize,
-    /// Consecutive spans of one resource; a request has about `spans / spans_per_resource`
-    /// resources.
+    /// The number of consecutive spans of one resource. A request has about `spans /
+    /// spans_per_resource` resources.
     pub spans_per_resource: usize,
     pub services: usize,
-    /// Span names of each service. A name determines kind, method and route.
+    /// The number of span names of each service. A name determines kind, method and route.
     pub names: usize,
     /// The number of outcomes of each name. With 2, one span in ten fails. With 1, all spans of a
     /// name end alike.
@@ -18,9 +18,9 @@ pub struct Shape {
     /// The number of instances of each service. They have separate resources, but share their
     /// groups.
     pub instances: usize,
-    /// Each span has its attributes in an order of its own.
+    /// True if each span has its attributes in a random order.
     pub shuffled: bool,
-    /// Attributes that are no dimensions have a value of their own in each span.
+    /// True if the attributes that are not dimensions have a different value in each span.
     pub distinct_values: bool,
 }
 
@@ -30,12 +30,12 @@ pub enum BadShape {
     OutOfRange { what: &'static str, found: usize, accepted: &'static str },
 }
 
-/// A name fails one time in so many, where it has two outcomes.
+/// One in this number of spans fails, if span names have two outcomes.
 pub(super) const FAILS_ONE_IN: usize = 10;
 
 impl Shape {
-    /// About `groups` groups with `spans` spans a request: as many services as names, if it divides
-    /// so.
+    /// Returns a shape with `spans` spans in each request and `groups` groups. The numbers of
+    /// services and of names in each are as close as the divisors of `groups` allow.
     pub fn of(spans: usize, groups: usize) -> Self {
         let outcomes = if groups.is_multiple_of(2) && groups > 0 { 2 } else { 1 };
         let pairs = groups / outcomes;
@@ -53,7 +53,7 @@ impl Shape {
         }
     }
 
-    /// Many resources: 200 services, 100 names each, 4 instances of each service.
+    /// Returns a shape with many resources: 200 services, each with 100 span names and 4 instances.
     pub fn wide(spans: usize) -> Self {
         Shape { services: 200, names: 100, outcomes: 1, instances: 4, ..Shape::of(spans, 2) }
     }
@@ -62,8 +62,8 @@ impl Shape {
         self.services * self.names * self.outcomes
     }
 
-    /// Requests after which every group has occurred: each service has then come so often that its
-    /// deck of operations was dealt.
+    /// The number of requests after which every group has occurred: each service has then been
+    /// drawn so often that its whole deck of operations was dealt.
     pub fn requests_for_all_groups(&self) -> usize {
         let cards = self.names * if self.outcomes == 2 { FAILS_ONE_IN } else { 1 };
         let resources = self.spans.div_ceil(self.spans_per_resource);
