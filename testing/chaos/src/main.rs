@@ -67,8 +67,8 @@ async fn run(task: &RunArguments) -> anyhow::Result<bool> {
         write(path, text.as_bytes())?;
     }
     if let Some(path) = &common.setup.json {
-        let all: Vec<_> = reports.iter().map(Report::json).collect();
-        write(path, &serde_json::to_vec_pretty(&all)?)?;
+        let json: Vec<_> = reports.iter().map(Report::json).collect();
+        write(path, &serde_json::to_vec_pretty(&json)?)?;
     }
     Ok(reports.iter().all(Report::is_sound))
 }
@@ -141,7 +141,7 @@ async fn run_abuse(task: &AbuseArguments) -> anyhow::Result<bool> {
     Ok(report.is_sound())
 }
 
-/// Runs in a folder that is removed if the run passes.
+/// Calls `work` with a new temporary folder, which is removed if the test passes.
 async fn in_folder(
     common: &Common,
     name: &str,

@@ -1,4 +1,4 @@
-//! The options of a run.
+//! The options of a trial: the test of one mode.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub struct Options {
     pub binary: PathBuf,
     pub mode: Mode,
     pub rounds: u64,
-    /// The time limit. The first round that begins after it is a comparison, and ends the run.
+    /// The time limit. The first round that begins after it is a comparison, and ends the trial.
     pub limit: Option<Duration>,
     pub seed: u64,
     /// Rounds between two comparisons.

@@ -13,21 +13,21 @@ const TMPFS_BYTES: u64 = 384 << 20;
 /// The folders of Tributary's own logs, which a power cut may tear arbitrarily.
 const LOGS: &[&str] = &["journal/", "log/"];
 
-pub(crate) enum Place {
+pub(crate) enum DataLocation {
     Folder(PathBuf),
     Disk(Disk),
     Tmpfs(Tmpfs),
 }
 
-impl Place {
-    pub(crate) fn make(options: &Options, dir: &Path, seed: u64) -> anyhow::Result<Place> {
+impl DataLocation {
+    pub(crate) fn make(options: &Options, dir: &Path, seed: u64) -> anyhow::Result<DataLocation> {
         Ok(match options.mode {
             Mode::Kill => {
                 let folder = dir.join("disk");
                 std::fs::create_dir_all(&folder)?;
-                Place::Folder(folder)
+                DataLocation::Folder(folder)
             }
-            Mode::Full => Place::Tmpfs(Tmpfs::mount(&dir.join("disk"), TMPFS_BYTES)?),
+            Mode::Full => DataLocation::Tmpfs(Tmpfs::mount(&dir.join("disk"), TMPFS_BYTES)?),
             Mode::Power | Mode::Eio | Mode::Step => {
                 let disk = Disk::mount(&dir.join("disk"), seed)?;
                 disk.power().faults(|faults| {
@@ -39,7 +39,7 @@ impl Place {
                         _ => {}
                     }
                 });
-                Place::Disk(disk)
+                DataLocation::Disk(disk)
             }
         })
     }
@@ -47,23 +47,23 @@ impl Place {
     /// The product's data folder.
     pub(crate) fn data(&self) -> PathBuf {
         let root = match self {
-            Place::Folder(folder) => folder,
-            Place::Disk(disk) => disk.point(),
-            Place::Tmpfs(tmpfs) => tmpfs.point(),
+            DataLocation::Folder(folder) => folder,
+            DataLocation::Disk(disk) => disk.point(),
+            DataLocation::Tmpfs(tmpfs) => tmpfs.point(),
         };
         root.join("data")
     }
 
     pub(crate) fn disk(&mut self) -> Option<&mut Disk> {
         match self {
-            Place::Disk(disk) => Some(disk),
+            DataLocation::Disk(disk) => Some(disk),
             _ => None,
         }
     }
 
     pub(crate) fn tmpfs(&mut self) -> Option<&mut Tmpfs> {
         match self {
-            Place::Tmpfs(tmpfs) => Some(tmpfs),
+            DataLocation::Tmpfs(tmpfs) => Some(tmpfs),
             _ => None,
         }
     }

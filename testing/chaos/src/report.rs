@@ -1,4 +1,4 @@
-//! The report of a run, as text and in machine-readable form.
+//! The report of a trial, as text and in machine-readable form.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub struct Report {
     pub(crate) violations: Vec<String>,
     /// The warnings of queries. They change the verdict only in the mode `kill`.
     pub(crate) warnings: Vec<String>,
-    /// The place where the run's files were kept for inspection.
+    /// The folder in which the files of a failed trial were kept for inspection.
     pub(crate) kept: Option<String>,
 }
 
@@ -57,10 +57,10 @@ impl Report {
         self.values += verdict.values;
         self.lost_spans += verdict.lost_spans;
         self.surplus_spans += verdict.surplus_spans;
-        let all = verdict.differences.len();
+        let count = verdict.differences.len();
         let shown = verdict.differences.iter().take(SHOWN_DIFFERENCES).map(ToString::to_string);
         self.differences.extend(shown);
-        self.more_differences += all.saturating_sub(SHOWN_DIFFERENCES);
+        self.more_differences += count.saturating_sub(SHOWN_DIFFERENCES);
         for warning in verdict.warnings {
             if !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
@@ -195,7 +195,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// The table of several runs.
+/// Formats a table with one row for each report.
 pub fn summary(reports: &[Report]) -> String {
     let mut text = String::from(
         "| mode | verdict | rounds | lives | cuts | checks | requests acked | spans | acked after no answer \

@@ -58,7 +58,7 @@ impl Server {
         log: PathBuf,
         bug: Option<String>,
     ) -> anyhow::Result<Server> {
-        // The ports do not depend on the seed, since two runs of one seed may be concurrent.
+        // The ports do not depend on the seed, since two trials of one seed may be concurrent.
         let offset = free_offset(&mut rand::thread_rng())?;
         Ok(Server { binary, data, log, offset, bug, config: None, running: None, lives: 0 })
     }

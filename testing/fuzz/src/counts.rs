@@ -46,8 +46,8 @@ pub(crate) fn expected(request: &ExportTraceServiceRequest, config: &Config) -> 
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally<Group> {
     let mut tally = Tally::default();
     let layouts = content.tenants.values().flat_map(|tenant| tenant.layouts.values());
-    for (layout, content) in
-        layouts.flat_map(|of| of.groups.values().map(|group| (&of.layout, group)))
+    for (layout, content) in layouts
+        .flat_map(|by_layout| by_layout.groups.values().map(|group| (&by_layout.layout, group)))
     {
         let group = &content.group;
         if group.family != Family::Spans {

@@ -76,7 +76,9 @@ fn check_filter(batch: &[u8]) {
             Section::Series { labels: Some(labels), .. } => check.allows_series(tenant, labels),
             _ => true,
         };
-        kept.extend(id_with_data(row).filter(|_| is_kept));
+        if is_kept {
+            kept.extend(id_with_data(row));
+        }
         is_kept
     });
     let Ok(filtered) = filtered else { return };

@@ -35,7 +35,9 @@ pub fn check(data: &[u8]) {
     fuzzing::loss_reports(data);
     let mut segments = cut(data);
     block_on(recover(&segments));
-    segments.values_mut().for_each(|file| mend(file));
+    for file in segments.values_mut() {
+        fix_checksums(file);
+    }
     block_on(recover(&segments));
 }
 
@@ -66,7 +68,7 @@ fn cut(data: &[u8]) -> Segments {
 }
 
 /// Corrects the checksums of the header and of all records that their lengths lead to.
-fn mend(file: &mut [u8]) {
+fn fix_checksums(file: &mut [u8]) {
     if let Some(header) = file.get_mut(..HEADER_BYTES) {
         let crc = crc32fast::hash(&header[..20]);
         header[20..].copy_from_slice(&crc.to_le_bytes());
@@ -94,9 +96,11 @@ async fn recover(segments: &Segments) {
         Err(error) => panic!("the disk is well: {error}"),
     };
     let mut shown = read(&log).await;
-    no_gap_is_untold(&shown, &recovered);
+    every_gap_is_reported(&shown, &recovered);
     every_checksum_fits(&shown, segments);
-    shown.iter().for_each(|(_, payload)| record(payload));
+    for (_, payload) in &shown {
+        record(payload);
+    }
 
     let (mut log, again) = power_cut(&disk, 1).await;
     assert_eq!(read(&log).await, shown, "what was shown, after a power cut");
@@ -129,18 +133,19 @@ async fn read(log: &SegmentLog) -> Shown {
     shown
 }
 
-fn no_gap_is_untold(shown: &Shown, recovered: &Recovered) {
-    let mut damaged: Vec<_> = recovered.damaged.iter().map(|it| (it.from, it.to)).collect();
+fn every_gap_is_reported(shown: &Shown, recovered: &Recovered) {
+    let mut damaged: Vec<_> =
+        recovered.damaged.iter().map(|damage| (damage.from, damage.to)).collect();
     damaged.sort_unstable();
     let mut wanted = recovered.first;
     for index in shown.iter().map(|(index, _)| *index).chain([recovered.next]) {
         assert!(wanted <= index, "record {index} comes after {wanted}");
-        let told = damaged.iter().fold(
-            wanted,
-            |told, (from, to)| {
-                if *from <= told { told.max(*to) } else { told }
-            },
-        );
+        let mut told = wanted;
+        for (from, to) in &damaged {
+            if *from <= told {
+                told = told.max(*to);
+            }
+        }
         assert!(index <= told.max(wanted), "{told} to {index} are missing, and not told");
         wanted = Index(index.0.saturating_add(1));
     }

@@ -47,7 +47,7 @@ pub fn check_version_2(data: &[u8]) {
     check(true, data, Version2::decode(data).ok().map(|request| request.series));
 }
 
-fn check(is_version_2: bool, data: &[u8], of_prost: Option<Vec<Series>>) {
+fn check(is_version_2: bool, data: &[u8], prost_series: Option<Vec<Series>>) {
     let read = |body: &[u8], is_zstd| decode(WriteFormat { is_version_2, is_zstd }, body);
     // The bytes are also tried as a compressed body, if they begin like one.
     if let Some(body) = data.strip_prefix(b"z") {
@@ -55,7 +55,7 @@ fn check(is_version_2: bool, data: &[u8], of_prost: Option<Vec<Series>>) {
     }
     let body = snap::raw::Encoder::new().compress_vec(data).expect("it is short");
     let Ok(Decoded { samples, deduplicated, rejected, .. }) = read(&body, false) else { return };
-    if let Some(series) = of_prost {
+    if let Some(series) = prost_series {
         let seen = samples.len()
             + deduplicated.total() as usize
             + rejected.iter().map(|(_, count, _)| count as usize).sum::<usize>();

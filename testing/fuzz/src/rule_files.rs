@@ -12,12 +12,16 @@ pub fn check(data: &[u8]) {
     on_small_stack(|| {
         let groups = parse_file("rules.yml", text).unwrap_or_default();
         let alerts = groups.iter().flat_map(|group| &group.rules).flat_map(|rule| &rule.alerting);
-        alerts.flat_map(|alert| &alert.annotations).for_each(|(_, template)| expand(template));
+        for (_, template) in alerts.flat_map(|alert| &alert.annotations) {
+            expand(template);
+        }
         if let Ok(group) = RulerGroup::parse(text) {
             assert_eq!(RulerGroup::parse(&group.to_yaml()).ok(), Some(group));
         }
         // Most changes to a template inside a file break the YAML around it.
-        Template::parse(text).iter().for_each(expand);
+        if let Ok(template) = Template::parse(text) {
+            expand(&template);
+        }
     });
 }
 

@@ -16,7 +16,8 @@ pub fn check(data: &[u8]) {
     for line in text.lines() {
         let _ = (check_wildcards(line), with_route(line, "/"));
         for number in 0..64u8 {
-            let word = String::from_iter([number / 8, number % 8].map(|at| char::from(b'k' + at)));
+            let word: String =
+                [number / 8, number % 8].into_iter().map(|at| char::from(b'k' + at)).collect();
             let name = line.replace('\x01', &number.to_string()).replace('\x02', &word);
             sample.without_template.add(&name, 1);
         }

@@ -29,7 +29,8 @@ impl Sizes {
         Ok(sizes)
     }
 
-    /// The engine may remove a file while others are looked at.
+    /// Adds the sizes of a folder and all below it. It skips files that the store removes
+    /// meanwhile.
     fn add(&mut self, folder: &Path) -> io::Result<()> {
         self.count("folders", &fs::metadata(folder)?);
         for entry in fs::read_dir(folder)? {

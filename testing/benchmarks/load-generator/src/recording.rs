@@ -104,9 +104,9 @@ fn groups(catalogue: &Catalogue) -> Groups<'_> {
 
 fn request(message: &[u8], groups: &Groups<'_>) -> anyhow::Result<Request> {
     let decoded = ExportTraceServiceRequest::decode(message)?;
-    let spans = decoded.resource_spans.iter().flat_map(|of| {
-        let service = of.resource.as_ref().map_or("", service);
-        of.scope_spans.iter().flat_map(move |s| s.spans.iter().map(move |span| (service, span)))
+    let spans = decoded.resource_spans.iter().flat_map(|block| {
+        let service = block.resource.as_ref().map_or("", service);
+        block.scope_spans.iter().flat_map(move |s| s.spans.iter().map(move |span| (service, span)))
     });
     let last_end = spans.clone().map(|(_, span)| span.end_time_unix_nano).max().unwrap_or(0);
     let mut places = Vec::new();
@@ -217,19 +217,25 @@ mod tests {
                     let end_ns = 1_700_000_003_000_000_000;
                     request.stamp(nth, end_ns);
                     let decoded = ExportTraceServiceRequest::decode(request.body()).unwrap();
-                    let spans = decoded.resource_spans.iter().flat_map(|of| &of.scope_spans);
-                    for span in spans.flat_map(|of| &of.spans) {
+                    let spans = decoded.resource_spans.iter().flat_map(|block| &block.scope_spans);
+                    for span in spans.flat_map(|scope| &scope.spans) {
                         assert!(end_ns - span.end_time_unix_nano < 1_000_000_000, "{span:?}");
                         assert_eq!((span.trace_id.len(), span.span_id.len()), (16, 8));
                     }
                     request.add_to(&mut tally, end_ns);
                 }
-                let total = |group| (group, tally.until(&group, WindowEnd(i64::MAX)));
-                (tally.total(), tally.spans_by_group().into_keys().map(total).collect::<Vec<_>>())
+                (
+                    tally.total(),
+                    tally
+                        .spans_by_group()
+                        .into_keys()
+                        .map(|group| (group, tally.until(&group, WindowEnd(i64::MAX))))
+                        .collect::<Vec<_>>(),
+                )
             });
             let counted: Vec<_> = counted.collect();
             assert!(counted[0].0.count >= spans as u64);
-            assert!(counted.iter().all(|one| *one == counted[0]), "{spans} spans");
+            assert!(counted.iter().all(|totals| *totals == counted[0]), "{spans} spans");
         }
     }
 }

@@ -146,10 +146,10 @@ fn check(receiver: &Receiver, report: &Report) {
     let mut sum_us = 0;
     let mut ids = BTreeSet::new();
     for body in &seen.taken {
-        for of in ExportTraceServiceRequest::decode(&body[..]).unwrap().resource_spans {
-            let service = of.resource.unwrap().attributes.remove(0).value.unwrap().value;
+        for block in ExportTraceServiceRequest::decode(&body[..]).unwrap().resource_spans {
+            let service = block.resource.unwrap().attributes.remove(0).value.unwrap().value;
             let service = format!("{service:?}").split('"').nth(1).unwrap().to_owned();
-            for span in of.scope_spans.into_iter().flat_map(|scope| scope.spans) {
+            for span in block.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 *services.entry(service.clone()).or_default() += 1;
                 let ns = span.end_time_unix_nano - span.start_time_unix_nano;
                 sum_us += tributary_oracle::Delta::from_duration(ns).sum_us;

@@ -67,7 +67,8 @@ impl Running {
             tokio::time::sleep(QUIET / 10).await;
             let now = Sizes::of(folder)?;
             if now != last {
-                (last, unchanged_since) = (now, Instant::now());
+                last = now;
+                unchanged_since = Instant::now();
             }
         }
         Ok(())

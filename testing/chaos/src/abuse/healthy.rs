@@ -14,17 +14,18 @@ use tokio::task::JoinSet;
 use tributary_test_client::Protocol;
 use tributary_traffic::corner_cases::{Groups, Tally, draw_recent};
 
-use crate::load::{How, Outcome, Ports, Request, Wire};
+use crate::load::{Outcome, Ports, Request, Transport, Wire};
 
 const SPANS: usize = 512;
-/// Together they send 50 requests a second by gRPC and 10 by HTTP.
-const CONNECTIONS: [How; 6] = [
-    How { protocol: Protocol::Grpc, gzip: false },
-    How { protocol: Protocol::Grpc, gzip: false },
-    How { protocol: Protocol::Grpc, gzip: true },
-    How { protocol: Protocol::Grpc, gzip: false },
-    How { protocol: Protocol::Grpc, gzip: false },
-    How { protocol: Protocol::Http, gzip: false },
+/// The connections of the healthy client. Together they send 50 requests a second by gRPC and 10 by
+/// HTTP.
+const CONNECTIONS: [Transport; 6] = [
+    Transport { protocol: Protocol::Grpc, gzip: false },
+    Transport { protocol: Protocol::Grpc, gzip: false },
+    Transport { protocol: Protocol::Grpc, gzip: true },
+    Transport { protocol: Protocol::Grpc, gzip: false },
+    Transport { protocol: Protocol::Grpc, gzip: false },
+    Transport { protocol: Protocol::Http, gzip: false },
 ];
 const EVERY: Duration = Duration::from_millis(100);
 /// The backoff before a rejected request is retried.
@@ -41,7 +42,7 @@ pub(super) struct Acked {
     pub(super) in_vain: u64,
 }
 
-/// The client's observations during a run.
+/// The client's observations during the test.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     pub(super) acked: u64,
@@ -62,17 +63,17 @@ pub(super) struct Healthy {
 impl Healthy {
     pub(super) fn begin(ports: Ports, groups: &Groups, seed: u64) -> Healthy {
         let (stop, stopped) = watch::channel(false);
-        // A sample is a few words, and a run has some thousands.
+        // The channel can be unbounded: a sample is a few words, and a test has some thousands.
         let (tell, acked) = mpsc::unbounded_channel();
         let mut connections = JoinSet::new();
         let began = Instant::now();
         let mut due_times = Vec::new();
-        for (number, how) in (0..).zip(CONNECTIONS) {
+        for (number, transport) in (0..).zip(CONNECTIONS) {
             let first = began + EVERY * number as u32 / CONNECTIONS.len() as u32;
             let (tell_at, at) = watch::channel(first);
             due_times.push(at);
             let connection = Connection {
-                how,
+                transport,
                 wire: Wire::new(ports),
                 groups: groups.clone(),
                 rng: StdRng::seed_from_u64(seed.wrapping_add(number)),
@@ -112,21 +113,21 @@ impl Healthy {
     pub(super) async fn stop(mut self) -> anyhow::Result<Seen> {
         // This fails if all connections have already ended with an error.
         let _ = self.stop.send(true);
-        let mut all = Seen::default();
+        let mut total = Seen::default();
         while let Some(seen) = self.connections.join_next().await {
             let seen = seen.context("a connection of the healthy client failed")?;
-            all.acked += seen.acked;
-            all.refused += seen.refused;
-            all.unanswered += seen.unanswered;
-            all.wrong.extend(seen.wrong);
-            all.tally.merge(&seen.tally);
+            total.acked += seen.acked;
+            total.refused += seen.refused;
+            total.unanswered += seen.unanswered;
+            total.wrong.extend(seen.wrong);
+            total.tally.merge(&seen.tally);
         }
-        Ok(all)
+        Ok(total)
     }
 }
 
 struct Connection {
-    how: How,
+    transport: Transport,
     wire: Wire,
     groups: Groups,
     rng: StdRng,
@@ -161,11 +162,12 @@ impl Connection {
         let mut give_up = None;
         let mut in_vain = 0;
         loop {
-            let last = match self.wire.send(self.how, &request.body, &mut self.rng).await {
+            let last = match self.wire.send(self.transport, &request.body, &mut self.rng).await {
                 Outcome::Acked { rejected: 0 } => {
                     self.seen.acked += 1;
                     request.add_to(&mut self.seen.tally);
-                    // The run may be over; what it measured is taken by then.
+                    // The receiver is gone if the test is over, but it has its measurements by
+                    // then.
                     let _ = self.tell.send(Acked { due, took: due.elapsed(), in_vain });
                     return true;
                 }

@@ -11,7 +11,7 @@ pub(super) struct Latency {
 }
 
 impl Latency {
-    pub(super) fn of(mut samples: Vec<Duration>) -> Latency {
+    pub(super) fn from_samples(mut samples: Vec<Duration>) -> Latency {
         samples.sort_unstable();
         Latency {
             samples: samples.len(),
@@ -46,10 +46,10 @@ mod tests {
 
     #[test]
     fn a_percentile_is_a_sample() {
-        let latency = Latency::of(ms((1..=200).rev()));
+        let latency = Latency::from_samples(ms((1..=200).rev()));
         let found = [latency.p50, latency.p99, latency.max].map(|found| found.as_millis());
         assert_eq!(found, [100, 198, 200]);
-        assert_eq!(Latency::of(Vec::new()), Latency::default());
+        assert_eq!(Latency::from_samples(Vec::new()), Latency::default());
     }
 
     #[test]

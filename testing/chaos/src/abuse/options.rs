@@ -1,4 +1,4 @@
-//! The options of a run.
+//! The options of the abuse test.
 
 use std::path::PathBuf;
 use std::time::Duration;

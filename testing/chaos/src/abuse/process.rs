@@ -10,7 +10,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinHandle;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Connections of the crowd, of the product, and a thousand besides.
+/// The limit on open files that the test needs: the connections of the hostile clients and of the
+/// product, and a thousand besides.
 const OPEN_FILES: u64 = 16 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,13 +87,14 @@ impl Watch {
     /// Returns the maximum of each value since `since`.
     pub(super) fn most_since(&self, since: Instant) -> Memory {
         let seen = self.seen.lock();
-        let since = seen.iter().filter(|(at, _)| *at >= since).map(|(_, memory)| memory);
-        since.fold(Memory::default(), |most, memory| Memory {
-            resident: most.resident.max(memory.resident),
-            peak: most.peak.max(memory.peak),
-            anonymous: most.anonymous.max(memory.anonymous),
-            file: most.file.max(memory.file),
-        })
+        let mut most = Memory::default();
+        for (_, memory) in seen.iter().filter(|(at, _)| *at >= since) {
+            most.resident = most.resident.max(memory.resident);
+            most.peak = most.peak.max(memory.peak);
+            most.anonymous = most.anonymous.max(memory.anonymous);
+            most.file = most.file.max(memory.file);
+        }
+        most
     }
 }
 

@@ -81,15 +81,16 @@ impl Report {
 
     /// Abuse that did not take place as it was meant to.
     fn shortfalls(&self) -> Vec<String> {
-        let mut all = Vec::new();
+        let mut descriptions = Vec::new();
         for half in self.halves.iter().filter(|half| half.is_abuse) {
             for kind in &self.kinds {
                 let counted = half.answers.get(kind.name());
                 let short = shortfalls(*kind, self.half, self.groups_rate, counted);
-                all.extend(short.into_iter().map(|what| format!("round {}: {what}", half.number)));
+                descriptions
+                    .extend(short.into_iter().map(|what| format!("round {}: {what}", half.number)));
             }
         }
-        all
+        descriptions
     }
 
     /// Whether every request of the healthy client was counted once, and correctly.
@@ -144,14 +145,14 @@ impl Report {
     fn answers(&self) -> String {
         let mut lines = String::new();
         for kind in self.names() {
-            let mut all = std::collections::BTreeMap::<&str, u64>::new();
-            let of_kind = self.halves.iter().filter_map(|half| half.answers.get(kind));
-            for (answer, times) in of_kind.flatten() {
-                let of_all = all.entry(answer).or_default();
-                *of_all = if answer == MOST_OPEN { (*times).max(*of_all) } else { *of_all + times };
+            let mut totals = std::collections::BTreeMap::<&str, u64>::new();
+            let by_half = self.halves.iter().filter_map(|half| half.answers.get(kind));
+            for (answer, times) in by_half.flatten() {
+                let total = totals.entry(answer).or_default();
+                *total = if answer == MOST_OPEN { (*times).max(*total) } else { *total + times };
             }
             let told: Vec<_> =
-                all.iter().map(|(answer, times)| format!("{answer}: {times}")).collect();
+                totals.iter().map(|(answer, times)| format!("{answer}: {times}")).collect();
             writeln!(lines, "- {kind}: {}", told.join(", "))
                 .expect("a string takes what is written");
         }

@@ -7,7 +7,7 @@ use anyhow::Context;
 use tributary_traffic::corner_cases::Groups;
 
 use super::crowd::{Counted, Crowd};
-use super::healthy::{Acked, Healthy};
+use super::healthy::Healthy;
 use super::latency::Latency;
 use super::options::{Kind, Options};
 use super::process::{Memory, Process, Watch, allow_open_files};
@@ -71,7 +71,7 @@ async fn measure(options: &Options, server: &Server) -> anyhow::Result<Report> {
     Ok(report)
 }
 
-/// The state that all halves of a run share.
+/// The state that the halves of all rounds share.
 struct Stage {
     edge: Process,
     watch: Watch,
@@ -102,7 +102,8 @@ impl Stage {
         Ok((Instant::now(), self.edge.cpu()?))
     }
 
-    /// Requests that were due in this half count as its own, whenever they are acked.
+    /// Ends a half, and returns its measurements. Requests that were due in this half count as its
+    /// own, whenever they are acked.
     async fn end(
         &mut self,
         number: u32,
@@ -115,18 +116,19 @@ impl Stage {
         let memory = self.watch.most_since(began);
         let memory = Memory { peak: self.edge.memory()?.peak, ..memory };
         let acked = self.healthy.acked_by(ended).await;
-        let of_half = |acked: &Acked| (began..ended).contains(&acked.due);
-        let acked: Vec<_> = acked.into_iter().filter(of_half).collect();
+        let acked: Vec<_> =
+            acked.into_iter().filter(|acked| (began..ended).contains(&acked.due)).collect();
         let in_vain = acked.iter().map(|acked| acked.in_vain).sum();
         let latency = acked.into_iter().map(|acked| acked.took).collect();
         let is_abuse = abuse.is_some();
         let (answers, crowd_cpu) = abuse.unwrap_or_default();
-        let latency = Latency::of(latency);
+        let latency = Latency::from_samples(latency);
         Ok(Half { number, is_abuse, latency, in_vain, memory, edge_cpu, crowd_cpu, answers })
     }
 }
 
-/// Queries get half of the memory, so that the hard limit is the ceiling. All else is as shipped.
+/// Returns the product's configuration file. Queries get half of the memory, so that the hard limit
+/// is the ceiling. All else is as shipped.
 fn configuration(ceiling_mib: u64) -> String {
     let memory_mib = 2 * ceiling_mib;
     format!("memory: {memory_mib}MiB\nquery:\n  memory: {ceiling_mib}MiB\n")

@@ -17,7 +17,7 @@ use fuser::{
 };
 
 use super::names::Ino;
-use super::power::{Dark, Power};
+use super::power::{Power, PowerOff};
 use super::volume::{Refused, Status, Volume};
 
 /// The time for which the kernel may cache names and attributes, which only change through the
@@ -54,29 +54,29 @@ impl Filesystem for Fuse {
         entry(reply, self.power.look().volume.find(ino(parent), name).map_err(Errno::from));
     }
 
-    fn getattr(&self, _: &Request, of: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        attributes(reply, self.power.look().volume.status(ino(of)).map_err(Errno::from));
+    fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        attributes(reply, self.power.look().volume.status(ino(inode)).map_err(Errno::from));
     }
 
     fn setattr(
         &self,
         _: &Request,
-        of: INodeNo,
+        inode: INodeNo,
         changes: SetAttr,
         _: Option<FileHandle>,
         _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
-        let of = ino(of);
+        let inode = ino(inode);
         // Modes and times are ignored.
         let Some(size) = changes.size else {
-            return attributes(reply, self.power.look().volume.status(of).map_err(Errno::from));
+            return attributes(reply, self.power.look().volume.status(inode).map_err(Errno::from));
         };
         let changed = self.change(
-            |volume| volume.path(of),
+            |volume| volume.path(inode),
             |volume| {
-                volume.body_mut(of)?.set_len(size as usize);
-                volume.status(of)
+                volume.body_mut(inode)?.set_len(size as usize);
+                volume.status(inode)
             },
         );
         attributes(reply, changed);
@@ -133,15 +133,15 @@ impl Filesystem for Fuse {
     fn link(
         &self,
         _: &Request,
-        of: INodeNo,
+        inode: INodeNo,
         new_parent: INodeNo,
         new_name: &OsStr,
         reply: ReplyEntry,
     ) {
-        let of = ino(of);
+        let inode = ino(inode);
         let to = ino(new_parent);
         let path = |volume: &Volume| volume.path(to).join(new_name);
-        entry(reply, self.change(path, |volume| volume.link(of, to, new_name)));
+        entry(reply, self.change(path, |volume| volume.link(inode, to, new_name)));
     }
 
     fn create(
@@ -174,9 +174,16 @@ impl Filesystem for Fuse {
         }
     }
 
-    fn open(&self, _: &Request, of: INodeNo, _: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
-        match self.power.look().volume.open(ino(of)) {
-            Ok(()) => reply.opened(FileHandle(of.0), FopenFlags::FOPEN_KEEP_CACHE),
+    fn open(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        _: OpenFlags,
+        _kill_suid_gid: bool,
+        reply: ReplyOpen,
+    ) {
+        match self.power.look().volume.open(ino(inode)) {
+            Ok(()) => reply.opened(FileHandle(inode.0), FopenFlags::FOPEN_KEEP_CACHE),
             Err(error) => reply.error(error.into()),
         }
     }
@@ -184,7 +191,7 @@ impl Filesystem for Fuse {
     fn read(
         &self,
         _: &Request,
-        of: INodeNo,
+        inode: INodeNo,
         _: FileHandle,
         offset: u64,
         size: u32,
@@ -192,7 +199,7 @@ impl Filesystem for Fuse {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        match self.power.look().volume.body(ino(of)) {
+        match self.power.look().volume.body(ino(inode)) {
             Ok(body) => reply.data(body.read(offset as usize, size as usize)),
             Err(error) => reply.error(error.into()),
         }
@@ -201,7 +208,7 @@ impl Filesystem for Fuse {
     fn write(
         &self,
         _: &Request,
-        of: INodeNo,
+        inode: INodeNo,
         _: FileHandle,
         offset: u64,
         data: &[u8],
@@ -210,13 +217,13 @@ impl Filesystem for Fuse {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let of = ino(of);
-        let mut state = match self.power.step(|volume| volume.path(of)) {
+        let inode = ino(inode);
+        let mut state = match self.power.step(|volume| volume.path(inode)) {
             Ok(state) => state,
-            Err(Dark) => return reply.error(Errno::EIO),
+            Err(PowerOff) => return reply.error(Errno::EIO),
         };
         state.seen.writes += 1;
-        let path = state.volume.path(of);
+        let path = state.volume.path(inode);
         if let Some(step) = state.faults.take_step(&path) {
             return reply.error(if step.is_full { Errno::ENOSPC } else { Errno::EIO });
         }
@@ -224,7 +231,7 @@ impl Filesystem for Fuse {
             state.seen.refused_writes += 1;
             return reply.error(Errno::ENOSPC);
         }
-        match state.volume.body_mut(of) {
+        match state.volume.body_mut(inode) {
             Ok(body) => {
                 body.write(offset as usize, data);
                 reply.written(data.len() as u32);
@@ -240,51 +247,51 @@ impl Filesystem for Fuse {
     fn release(
         &self,
         _: &Request,
-        of: INodeNo,
+        inode: INodeNo,
         _: FileHandle,
         _: OpenFlags,
         _: Option<LockOwner>,
         _: bool,
         reply: ReplyEmpty,
     ) {
-        self.power.look().volume.close(ino(of));
+        self.power.look().volume.close(ino(inode));
         reply.ok();
     }
 
-    fn fsync(&self, _: &Request, of: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let of = ino(of);
+    fn fsync(&self, _: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        let inode = ino(inode);
         self.wait_as_a_disk_does();
-        match self.power.step(|volume| volume.path(of)) {
-            Ok(mut state) => match state.sync(of) {
+        match self.power.step(|volume| volume.path(inode)) {
+            Ok(mut state) => match state.sync(inode) {
                 Ok(()) => reply.ok(),
                 Err(_) => reply.error(Errno::EIO),
             },
-            Err(Dark) => reply.error(Errno::EIO),
+            Err(PowerOff) => reply.error(Errno::EIO),
         }
     }
 
-    fn fsyncdir(&self, _: &Request, of: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let of = ino(of);
+    fn fsyncdir(&self, _: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        let inode = ino(inode);
         self.wait_as_a_disk_does();
-        match self.power.step(|volume| volume.path(of)) {
+        match self.power.step(|volume| volume.path(inode)) {
             Ok(mut state) => {
-                state.sync_folder(of);
+                state.sync_folder(inode);
                 reply.ok();
             }
-            Err(Dark) => reply.error(Errno::EIO),
+            Err(PowerOff) => reply.error(Errno::EIO),
         }
     }
 
     fn readdir(
         &self,
         _: &Request,
-        of: INodeNo,
+        inode: INodeNo,
         _: FileHandle,
         offset: u64,
         mut reply: ReplyDirectory,
     ) {
         let state = self.power.look();
-        let list = state.volume.list(ino(of));
+        let list = state.volume.list(ino(inode));
         drop(state);
         // An entry's offset is derived from its inode, so removing a name while a folder is read
         // moves no other entry.
@@ -300,16 +307,15 @@ impl Filesystem for Fuse {
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
         let available = self.power.look().faults.free_bytes.unwrap_or(CAPACITY_BYTES);
-        let all = CAPACITY_BYTES;
         let free = available / u64::from(BLOCK_BYTES);
-        let blocks = all / u64::from(BLOCK_BYTES);
+        let blocks = CAPACITY_BYTES / u64::from(BLOCK_BYTES);
         reply.statfs(blocks, free, free, 1 << 20, 1 << 20, BLOCK_BYTES, 255, BLOCK_BYTES);
     }
 
     fn fallocate(
         &self,
         _: &Request,
-        of: INodeNo,
+        inode: INodeNo,
         _: FileHandle,
         offset: u64,
         length: u64,
@@ -317,15 +323,15 @@ impl Filesystem for Fuse {
         reply: ReplyEmpty,
     ) {
         const EXTEND: FallocateFlags = FallocateFlags::empty();
-        let of = ino(of);
+        let inode = ino(inode);
         match mode {
             FallocateFlags::FALLOC_FL_KEEP_SIZE => reply.ok(),
             EXTEND => empty(
                 reply,
                 self.change(
-                    |volume| volume.path(of),
+                    |volume| volume.path(inode),
                     |volume| {
-                        let body = volume.body_mut(of)?;
+                        let body = volume.body_mut(inode)?;
                         let end = (offset + length) as usize;
                         if end > body.len() {
                             body.set_len(end);
@@ -360,8 +366,8 @@ impl From<Refused> for Errno {
     }
 }
 
-impl From<Dark> for Errno {
-    fn from(_: Dark) -> Self {
+impl From<PowerOff> for Errno {
+    fn from(_: PowerOff) -> Self {
         Errno::EIO
     }
 }

@@ -3,11 +3,11 @@
 //! ```text
 //! the product ──▶ kernel ──▶ fuse ──▶ power ──▶ volume ─┬─ names   (folders, unsynced operations)
 //!                                       ▲               └─ bodies  (bytes, unsynced writes)
-//!                     the run ──────────┘
+//!                    the test ──────────┘
 //!          faults, traps, hold, cut, restore
 //! ```
 //!
-//! The volume is a core without IO, held in memory: the disk lives as long as its run, and what it
+//! The volume is a core without IO, held in memory: the disk lives as long as its test, and what it
 //! held can be copied out. A cut loses what POSIX and ext4 allow to be lost, in a seeded way; see
 //! `body` for bytes and `names` for names. The process that made the mount must not use it itself.
 
@@ -28,7 +28,8 @@ use fuser::{BackgroundSession, Config, MountOption};
 pub(crate) use self::faults::{Failing, Step, Trap};
 pub(crate) use self::power::{Power, Seen};
 
-/// Calls served at one time. A call that waits for its latency or for the power holds one.
+/// The number of threads that serve FUSE calls. A call that waits for its latency or for the power
+/// holds one.
 const THREADS: usize = 12;
 /// The number of attempts to unmount while the kernel closes the files of a dead process.
 const UNMOUNT_TRIES: u32 = 100;

@@ -192,13 +192,15 @@ mod tests {
 
     /// The names left in both folders, by any of many cuts.
     fn left_by_cuts(names: &Names, left: Left) -> BTreeSet<String> {
-        let cut = |seed| {
-            let mut names = names.clone();
-            names.cut_to(left, &mut StdRng::seed_from_u64(seed));
-            let of = |folder| names.folder(folder).map(|(name, ino)| format!("{name:?}{}", ino.0));
-            of(ROOT).chain(of(SUB)).collect::<Vec<_>>().join(" ").replace('"', "")
-        };
-        (0..300).map(cut).collect()
+        (0..300)
+            .map(|seed| {
+                let mut names = names.clone();
+                names.cut_to(left, &mut StdRng::seed_from_u64(seed));
+                let entries =
+                    |folder| names.folder(folder).map(|(name, ino)| format!("{name:?}{}", ino.0));
+                entries(ROOT).chain(entries(SUB)).collect::<Vec<_>>().join(" ").replace('"', "")
+            })
+            .collect()
     }
 
     fn set(expected: &[&str]) -> BTreeSet<String> {

@@ -56,7 +56,7 @@ pub(crate) struct Seen {
 }
 
 /// The power is off.
-pub(super) struct Dark;
+pub(super) struct PowerOff;
 
 impl Power {
     pub(crate) fn new(seed: u64) -> Self {
@@ -81,7 +81,7 @@ impl Power {
     pub(super) fn step(
         &self,
         path: impl Fn(&Volume) -> PathBuf,
-    ) -> Result<MutexGuard<'_, State>, Dark> {
+    ) -> Result<MutexGuard<'_, State>, PowerOff> {
         let mut state = self.look();
         if state.supply == Supply::On && state.faults.trap.is_some() {
             let path = path(&state.volume);
@@ -94,7 +94,7 @@ impl Power {
         while state.supply == Supply::Held {
             self.changed.wait(&mut state);
         }
-        if state.supply == Supply::On { Ok(state) } else { Err(Dark) }
+        if state.supply == Supply::On { Ok(state) } else { Err(PowerOff) }
     }
 
     /// Waits until the disk reaches the step at which the power is to be cut.

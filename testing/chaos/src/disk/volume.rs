@@ -83,8 +83,12 @@ impl Volume {
     }
 
     pub(crate) fn list(&self, folder: Ino) -> Vec<(OsString, Status)> {
-        let known = |(name, ino): (&OsStr, Ino)| Some((name.to_owned(), self.status(ino).ok()?));
-        self.names.folder(folder).filter_map(known).collect()
+        self.names
+            .folder(folder)
+            .filter_map(|(name, ino): (&OsStr, Ino)| {
+                Some((name.to_owned(), self.status(ino).ok()?))
+            })
+            .collect()
     }
 
     /// Returns the path of an inode, relative to the root and with `/` between its parts.

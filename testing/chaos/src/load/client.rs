@@ -18,16 +18,17 @@ use tokio::sync::watch;
 use tributary_traffic::corner_cases::{self, Groups, Tally};
 
 use super::request::Request;
-use super::wire::{How, Outcome, Ports, Wire};
+use super::wire::{Outcome, Ports, Transport, Wire};
 
-/// Acked requests that may be sent once more, as if their answer had been lost.
+/// The number of acked requests that a client keeps in order to send them again, as if their
+/// response had been lost.
 const RECENT: usize = 64;
 /// A request that is sent again later than this may count twice: the product recognizes repeats for
 /// 10 minutes.
 const DEDUP_LIMIT: Duration = Duration::from_secs(9 * 60);
-/// One that was acked is not sent again later than this.
+/// The age up to which an acked request may be sent again.
 const AGAIN_LIMIT: Duration = Duration::from_secs(5 * 60);
-/// Further than this a client does not get ahead of its unanswered requests.
+/// The number of unacknowledged requests at which a client stops drawing new ones.
 const MAX_WAITING: usize = 20;
 const KEPT_WRONGS: usize = 20;
 
@@ -63,7 +64,7 @@ impl Seen {
 pub(super) struct Client {
     rng: StdRng,
     groups: Groups,
-    run_began_ns: u64,
+    test_began_ns: u64,
     waiting: VecDeque<Request>,
     recent: VecDeque<Request>,
     /// Every acked request, once.
@@ -73,11 +74,11 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(seed: u64, groups: Groups, run_began_ns: u64) -> Self {
+    pub(super) fn new(seed: u64, groups: Groups, test_began_ns: u64) -> Self {
         Client {
             rng: StdRng::seed_from_u64(seed),
             groups,
-            run_began_ns,
+            test_began_ns,
             waiting: VecDeque::new(),
             recent: VecDeque::new(),
             acked: Tally::default(),
@@ -130,7 +131,8 @@ impl Client {
         }
     }
 
-    /// Until every request is acked.
+    /// Retries the waiting requests until all are acked. Those that are left at `until` count as a
+    /// failure.
     pub(super) async fn drain(&mut self, ports: Ports, until: Instant) {
         while !self.waiting.is_empty() && Instant::now() < until {
             self.retry(ports).await;
@@ -147,23 +149,23 @@ impl Client {
     fn draw(&mut self) -> Request {
         let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos());
         let now_ns = u64::try_from(now_ns).unwrap_or(u64::MAX);
-        let drawn = corner_cases::draw(&self.groups, self.run_began_ns, now_ns, self.rng.r#gen());
+        let drawn = corner_cases::draw(&self.groups, self.test_began_ns, now_ns, self.rng.r#gen());
         Request::new(drawn)
     }
 
     async fn send(&mut self, wire: &Wire, mut request: Request) -> bool {
         self.note_try(&mut request);
-        let how = How::draw(&mut self.rng);
-        let outcome = wire.send(how, &request.body, &mut self.rng).await;
+        let transport = Transport::draw(&mut self.rng);
+        let outcome = wire.send(transport, &request.body, &mut self.rng).await;
         self.record_outcome(request, outcome)
     }
 
-    /// Drops the call at some moment.
+    /// Sends a request, and drops the call after a random time unless it has a response by then.
     async fn hang_up_on(&mut self, wire: &Wire, mut request: Request) -> bool {
         self.note_try(&mut request);
-        let how = How::draw(&mut self.rng);
+        let transport = Transport::draw(&mut self.rng);
         let patience = Duration::from_micros(10f64.powf(self.rng.gen_range(1.5..4.3)) as u64);
-        let sending = wire.send(how, &request.body, &mut self.rng);
+        let sending = wire.send(transport, &request.body, &mut self.rng);
         let outcome = match tokio::time::timeout(patience, sending).await {
             Ok(outcome) => outcome,
             Err(_) => {
@@ -176,25 +178,29 @@ impl Client {
         self.record_outcome(request, outcome)
     }
 
-    /// On two connections at one time.
+    /// Sends a request on two connections at the same time.
     async fn send_twice(&mut self, wires: &[Wire; 2], mut request: Request) -> bool {
         self.seen.twice += 1;
         self.note_try(&mut request);
         self.note_try(&mut request);
-        let hows = [How::draw(&mut self.rng), How::draw(&mut self.rng)];
+        let transports = [Transport::draw(&mut self.rng), Transport::draw(&mut self.rng)];
         let mut other_rng = StdRng::seed_from_u64(self.rng.r#gen());
         let [first, second] = wires;
-        let (one, two) = tokio::join!(
-            first.send(hows[0], &request.body, &mut self.rng),
-            second.send(hows[1], &request.body, &mut other_rng),
+        let (first_outcome, second_outcome) = tokio::join!(
+            first.send(transports[0], &request.body, &mut self.rng),
+            second.send(transports[1], &request.body, &mut other_rng),
         );
         let is_acked = |outcome: &Outcome| matches!(outcome, Outcome::Acked { .. });
-        let (best, other) = if is_acked(&one) { (one, two) } else { (two, one) };
+        let (best, other) = if is_acked(&first_outcome) {
+            (first_outcome, second_outcome)
+        } else {
+            (second_outcome, first_outcome)
+        };
         self.check(&request, &other);
         self.record_outcome(request, best)
     }
 
-    /// As if the answer to an earlier request had been lost.
+    /// Sends a recently acked request again, as if its response had been lost.
     async fn send_again(&mut self, wire: &Wire) {
         while let Some(sent) = self.recent.front().and_then(|request| request.first_sent)
             && sent.elapsed() > AGAIN_LIMIT
@@ -208,8 +214,8 @@ impl Client {
         let Some(mut request) = self.recent.remove(at) else { return };
         self.seen.again += 1;
         self.note_try(&mut request);
-        let how = How::draw(&mut self.rng);
-        let outcome = wire.send(how, &request.body, &mut self.rng).await;
+        let transport = Transport::draw(&mut self.rng);
+        let outcome = wire.send(transport, &request.body, &mut self.rng).await;
         self.check(&request, &outcome);
     }
 

@@ -2,11 +2,11 @@
 //! counts.
 
 mod client;
-mod crew;
+mod clients;
 mod request;
 mod wire;
 
 pub(crate) use self::client::Seen;
-pub(crate) use self::crew::Crew;
+pub(crate) use self::clients::Clients;
 pub(crate) use self::request::Request;
-pub(crate) use self::wire::{How, Outcome, Ports, Wire};
+pub(crate) use self::wire::{Outcome, Ports, Transport, Wire};

@@ -17,16 +17,16 @@ pub(crate) struct Ports {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct How {
+pub(crate) struct Transport {
     pub(crate) protocol: Protocol,
     pub(crate) gzip: bool,
 }
 
-impl How {
+impl Transport {
     pub(super) fn draw(rng: &mut impl Rng) -> Self {
         let gzip = rng.gen_bool(0.5);
         let protocol = if rng.gen_bool(0.5) { Protocol::Grpc } else { Protocol::Http };
-        How { protocol, gzip }
+        Transport { protocol, gzip }
     }
 }
 
@@ -64,23 +64,28 @@ impl Wire {
         }
     }
 
-    /// Dropping what this returns hangs up in the middle of the request.
-    pub(crate) async fn send(&self, how: How, body: &Body, rng: &mut impl Rng) -> Outcome {
-        let body = if how.gzip {
+    /// Sends a request once. Dropping the future hangs up in the middle of the request.
+    pub(crate) async fn send(
+        &self,
+        transport: Transport,
+        body: &Body,
+        rng: &mut impl Rng,
+    ) -> Outcome {
+        let body = if transport.gzip {
             // The level is random, so that the tries of one request differ on the wire.
             Compression::Gzip { level: rng.gen_range(1..=9) }.compress(&body.content())
         } else {
             body.clone()
         };
-        match timeout(RESPONSE_LIMIT, self.channel(how.protocol).export(&body)).await {
-            Ok(exported) => Outcome::of(exported),
+        match timeout(RESPONSE_LIMIT, self.channel(transport.protocol).export(&body)).await {
+            Ok(exported) => Outcome::from_export(exported),
             Err(_) => Outcome::Unanswered(format!("no answer within {RESPONSE_LIMIT:?}")),
         }
     }
 }
 
 impl Outcome {
-    fn of(exported: Result<Response, ExportError>) -> Outcome {
+    fn from_export(exported: Result<Response, ExportError>) -> Outcome {
         let response = match exported {
             Ok(response) => response,
             Err(error) => return Outcome::Unanswered(error.to_string()),

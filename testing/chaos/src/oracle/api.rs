@@ -23,7 +23,7 @@ impl Api {
         Api { port, services }
     }
 
-    /// Every series of the run at every window's end in a range. Returns the warnings.
+    /// Reads every series of the test at the end of each window in a range. Returns the warnings.
     pub(super) async fn read(
         &self,
         from: WindowEnd,
@@ -89,13 +89,12 @@ fn group(labels: &Value, by_series: &HashMap<Series, GroupId>) -> anyhow::Result
     let status = label("status_code");
     let service = label("service_name");
     let name = label("span_name");
-    let is_it = |series: &&Series| {
+    let found = by_series.keys().find(|series| {
         series.service == service
             && series.name == name
             && series.kind == kind
             && series.status == status
-    };
-    let found = by_series.keys().find(is_it);
+    });
     found.map(|series| by_series[series]).with_context(|| format!("no span was sent for {labels}"))
 }
 
@@ -115,9 +114,11 @@ fn point_of(point: &Value) -> anyhow::Result<(i64, f64)> {
 }
 
 fn escaped(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
+    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
     text.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .map(|byte| {
+            if is_unreserved(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+        })
         .collect()
 }
 

@@ -83,9 +83,9 @@ fn compare_group(
     verdict: &mut Verdict,
 ) {
     // The check covers each window end at which the group must have a sample, or has one.
-    let of_group = (group, WindowEnd(i64::MIN))..=(group, WindowEnd(i64::MAX));
+    let group_keys = (group, WindowEnd(i64::MIN))..=(group, WindowEnd(i64::MAX));
     let mut ends: Vec<WindowEnd> =
-        answers.points.range(of_group).map(|((_, end), _)| *end).collect();
+        answers.points.range(group_keys).map(|((_, end), _)| *end).collect();
     ends.extend(acked.windows().into_iter().filter(|end| acked.get(&group, *end).is_some()));
     ends.sort_unstable();
     ends.dedup();
@@ -155,7 +155,9 @@ mod tests {
         let mut answers = Answers::default();
         for end in times.iter().copied().map(WindowEnd) {
             let total = counted.until(&GROUP, end);
-            fields().for_each(|field| answers.put(GROUP, end, field, value(&total, field)));
+            for field in fields() {
+                answers.put(GROUP, end, field, value(&total, field));
+            }
         }
         answers
     }

@@ -19,7 +19,8 @@ use self::compare::{Answers, compare};
 const GRACE: Duration = Duration::from_secs(2);
 /// Maximum time from a flush until queries return its data.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
-/// Windows further apart are asked for one by one.
+/// The largest gap between windows that one range query covers. Windows further apart get separate
+/// queries.
 const MAX_GAP_WINDOWS: i64 = 30;
 const MAX_STEPS: i64 = 200;
 
@@ -70,7 +71,7 @@ impl Oracle {
     async fn look(&self, acked: &Tally, newest: WindowEnd) -> anyhow::Result<Verdict> {
         let mut answers = Answers::default();
         let mut warnings = Vec::new();
-        let mut ends = Vec::from_iter(acked.windows());
+        let mut ends: Vec<_> = acked.windows().into_iter().collect();
         ends.push(newest);
         for (from, to) in ranges(&ends) {
             warnings.extend(self.api.read(from, to, &self.groups, &mut answers).await?);

@@ -2,33 +2,33 @@
 
 use rand::Rng;
 
-use super::Run;
+use super::Trial;
 
-pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
-    if !run.server.is_running() && run.rng.gen_bool(0.15) {
-        run.server.spawn()?;
-        run.pause(0, 500).await;
-        run.kill(|| ()).await?;
+pub(super) async fn round(trial: &mut Trial) -> anyhow::Result<()> {
+    if !trial.server.is_running() && trial.rng.gen_bool(0.15) {
+        trial.server.spawn()?;
+        trial.pause(0, 500).await;
+        trial.kill(|| ()).await?;
     }
-    if !run.begin().await? {
+    if !trial.begin().await? {
         return Ok(());
     }
-    let load = run.take_crew()?.load(run.server.ports());
-    run.pause_for_load().await;
-    run.note_duplicates().await;
-    run.kill(|| ()).await?;
-    run.crew = Some(load.stop().await?);
+    let load = trial.take_clients()?.load(trial.server.ports());
+    trial.pause_for_load().await;
+    trial.note_duplicates().await;
+    trial.kill(|| ()).await?;
+    trial.clients = Some(load.stop().await?);
     Ok(())
 }
 
 /// Reports refusals and the warnings of queries, which only a fault of the disk can justify.
-pub(super) fn check_undisturbed(run: &mut Run) -> anyhow::Result<()> {
-    let refused = run.crew()?.seen().refused;
+pub(super) fn check_undisturbed(trial: &mut Trial) -> anyhow::Result<()> {
+    let refused = trial.clients()?.seen().refused;
     if refused > 0 {
-        run.violate(format!("{refused} requests were refused, although the disk works"));
+        trial.violate(format!("{refused} requests were refused, although the disk works"));
     }
-    if !run.report.warnings.is_empty() {
-        run.violate("queries had warnings, although the disk works".into());
+    if !trial.report.warnings.is_empty() {
+        trial.violate("queries had warnings, although the disk works".into());
     }
     Ok(())
 }

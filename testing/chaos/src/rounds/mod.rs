@@ -1,4 +1,4 @@
-//! A run: rounds of load and fault on one data folder, and a comparison after every few of them.
+//! A trial: rounds of load and fault on one data folder, and a comparison after every few of them.
 //!
 //! ```text
 //! round:  start ▸ send again what got no response ▸ load ─┬─ fault, by mode ▸ the clients stop
@@ -22,10 +22,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tributary_traffic::corner_cases::Groups;
 
-use crate::load::Crew;
+use crate::load::Clients;
 use crate::options::{InjectedBug, Mode, Options};
 use crate::oracle::{self, Oracle};
-use crate::place::Place;
+use crate::place::DataLocation;
 use crate::report::Report;
 use crate::server::Server;
 
@@ -35,38 +35,40 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(30);
 const NEAR_FLUSH: Duration = Duration::from_millis(2500);
 /// Such a round ends at the earliest this long before the flush.
 const BEFORE_FLUSH: Duration = Duration::from_millis(100);
-/// The head is small, so that shards write rows many times between two restarts.
+/// The product's configuration. The head is small, so that shards write rows many times between two
+/// restarts.
 const CONFIGURATION: &str = "store:\n  head_size: 16KiB\n";
 const DUPLICATES: &str = "tributary_edge_requests_duplicate_total";
 
 /// Runs one mode to its end, or until something is wrong.
 pub async fn run(options: &Options, dir: &Path) -> anyhow::Result<Report> {
     let began = Instant::now();
-    let mut run = Run::new(options, dir)?;
-    let ended = run.rounds(options).await;
-    run.report.took = began.elapsed();
-    run.finish(dir, ended.is_err()).await?;
+    let mut trial = Trial::new(options, dir)?;
+    let ended = trial.rounds(options).await;
+    trial.report.took = began.elapsed();
+    trial.finish(dir, ended.is_err()).await?;
     ended?;
-    Ok(run.report)
+    Ok(trial.report)
 }
 
-/// The server is declared first, because it must be dropped before its disk.
-struct Run {
+/// The state of the test of one mode. The server is declared first, because it must be dropped
+/// before its disk.
+struct Trial {
     server: Server,
-    place: Place,
-    crew: Option<Crew>,
+    place: DataLocation,
+    clients: Option<Clients>,
     oracle: Oracle,
     rng: StdRng,
-    /// What this life of the product recognized, when it was asked last.
+    /// The number of duplicates that the running process had recognized when it was last asked.
     duplicates: Option<u64>,
     report: Report,
 }
 
-impl Run {
-    fn new(options: &Options, dir: &Path) -> anyhow::Result<Run> {
+impl Trial {
+    fn new(options: &Options, dir: &Path) -> anyhow::Result<Trial> {
         let mut rng = StdRng::seed_from_u64(options.seed ^ options.mode as u64);
         let groups = Groups::new(&format!("chaos-{}-{:08x}", options.seed, rand::random::<u32>()));
-        let place = Place::make(options, dir, rng.r#gen())?;
+        let place = DataLocation::make(options, dir, rng.r#gen())?;
         let bug = match options.bug {
             Some(InjectedBug::InProduct(name)) => Some(name.to_owned()),
             _ => None,
@@ -76,10 +78,10 @@ impl Run {
         let config = dir.join("config.yaml");
         std::fs::write(&config, CONFIGURATION)?;
         let server = Server::new(binary, place.data(), log, bug)?.with_config(config);
-        let crew = Some(Crew::new(options.clients, rng.r#gen(), &groups));
+        let clients = Some(Clients::new(options.clients, rng.r#gen(), &groups));
         let oracle = Oracle::new(server.api_port(), groups);
         let report = Report { mode: options.mode.name(), seed: options.seed, ..Report::default() };
-        Ok(Run { server, place, crew, oracle, rng, duplicates: None, report })
+        Ok(Trial { server, place, clients, oracle, rng, duplicates: None, report })
     }
 
     async fn rounds(&mut self, options: &Options) -> anyhow::Result<()> {
@@ -103,7 +105,7 @@ impl Run {
                 }
             };
             round.await.with_context(|| format!("{} round {number}", options.mode.name()))?;
-            let wrong = self.crew()?.take_wrong();
+            let wrong = self.clients()?.take_wrong();
             self.report.violations.extend(wrong);
             if options.mode == Mode::Kill {
                 kill::check_undisturbed(self)?;
@@ -124,11 +126,11 @@ impl Run {
         if !self.begin().await? {
             return Ok(());
         }
-        let load = self.take_crew()?.load(self.server.ports());
+        let load = self.take_clients()?.load(self.server.ports());
         self.pause(200, 600).await;
-        self.crew = Some(load.stop().await?);
+        self.clients = Some(load.stop().await?);
         self.drain().await?;
-        let acked = self.crew()?.acked();
+        let acked = self.clients()?.acked();
         self.report.spans = acked.total().count;
         self.report.cells = acked.deltas().count();
         let verdict = self.oracle.verdict(&acked).await.context("asking the product")?;
@@ -163,9 +165,9 @@ impl Run {
     /// were on disk without an ack.
     async fn retry_first(&mut self) -> anyhow::Result<()> {
         let ports = self.server.ports();
-        let waiting = self.crew()?.waiting();
-        self.crew()?.retry(ports).await?;
-        let answered = waiting - self.crew()?.waiting().min(waiting);
+        let waiting = self.clients()?.waiting();
+        self.clients()?.retry(ports).await?;
+        let answered = waiting - self.clients()?.waiting().min(waiting);
         self.report.retried_after_restart += answered as u64;
         if let Some(met) = self.server.counter(DUPLICATES).await {
             *self.report.met_on_disk.get_or_insert(0) += met as u64;
@@ -199,7 +201,7 @@ impl Run {
 
     async fn drain(&mut self) -> anyhow::Result<()> {
         let ports = self.server.ports();
-        self.crew()?.drain(ports, DRAIN_LIMIT).await
+        self.clients()?.drain(ports, DRAIN_LIMIT).await
     }
 
     /// Sleeps for a random time, which determines the moment of the fault.
@@ -226,19 +228,19 @@ impl Run {
         self.report.violations.push(what);
     }
 
-    fn crew(&mut self) -> anyhow::Result<&mut Crew> {
-        self.crew.as_mut().context("the clients are at work")
+    fn clients(&mut self) -> anyhow::Result<&mut Clients> {
+        self.clients.as_mut().context("the clients are at work")
     }
 
-    fn take_crew(&mut self) -> anyhow::Result<Crew> {
-        self.crew.take().context("the clients are at work")
+    fn take_clients(&mut self) -> anyhow::Result<Clients> {
+        self.clients.take().context("the clients are at work")
     }
 
     fn progress(&mut self, number: u64, options: &Options) -> anyhow::Result<()> {
         let mode = options.mode.name();
         let rounds = options.rounds;
         let verdict = if self.report.is_sound() { "sound" } else { "BROKEN" };
-        let seen = self.crew()?.seen();
+        let seen = self.clients()?.seen();
         println!(
             "{mode}: round {number} of {rounds}: {verdict}; {} requests acked, {} of them after no answer, \
              refused {}, {} values compared",
@@ -257,8 +259,8 @@ impl Run {
         }
         self.end_life();
         self.report.lives = self.server.lives;
-        if let Some(crew) = &self.crew {
-            self.report.requests = crew.seen();
+        if let Some(clients) = &self.clients {
+            self.report.requests = clients.seen();
         }
         let is_bad = failed || !self.report.is_sound();
         if let Some(disk) = self.place.disk() {

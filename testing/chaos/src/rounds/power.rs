@@ -11,7 +11,7 @@ use anyhow::Context;
 use rand::Rng;
 use tokio::time::timeout;
 
-use super::Run;
+use super::Trial;
 use crate::disk::{Power, Trap};
 
 /// The folders in which a power cut is triggered. Acknowledgements depend on the journal and the
@@ -22,70 +22,70 @@ const PLACES: [&str; 5] = ["journal/", "journal/", "log/", "shards/", ""];
 /// Opening the log takes a write and a sync, and a write of cursors may come next.
 const RECOVERED_FLUSH: RangeInclusive<u64> = 3..=6;
 
-pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
-    if !run.server.is_running() {
+pub(super) async fn round(trial: &mut Trial) -> anyhow::Result<()> {
+    if !trial.server.is_running() {
         // While a node runs, most writes to the outbox are cursors, so only a start lets a cut be
         // aimed at a flush.
-        if run.rng.gen_bool(0.5) {
-            cut_during_start(run, &["outbox/"], RECOVERED_FLUSH, 10_000).await?;
+        if trial.rng.gen_bool(0.5) {
+            cut_during_start(trial, &["outbox/"], RECOVERED_FLUSH, 10_000).await?;
         }
-        if run.rng.gen_bool(0.15) {
-            let longest_ms = run.rng.gen_range(0..=1500);
-            cut_during_start(run, &PLACES, 1..=600, longest_ms).await?;
+        if trial.rng.gen_bool(0.15) {
+            let longest_ms = trial.rng.gen_range(0..=1500);
+            cut_during_start(trial, &PLACES, 1..=600, longest_ms).await?;
         }
     }
-    if !run.begin().await? {
+    if !trial.begin().await? {
         return Ok(());
     }
-    if run.rng.gen_bool(0.5) {
-        set_trap(run, &PLACES, 1..=300)?;
+    if trial.rng.gen_bool(0.5) {
+        set_trap(trial, &PLACES, 1..=300)?;
     }
-    let load = run.take_crew()?.load(run.server.ports());
-    let power = power(run)?;
+    let load = trial.take_clients()?.load(trial.server.ports());
+    let power = power(trial)?;
     tokio::select! {
         () = power.sprung() => {}
-        () = run.pause_for_load() => {}
+        () = trial.pause_for_load() => {}
     }
-    run.note_duplicates().await;
-    cut(run).await?;
-    run.crew = Some(load.stop().await?);
+    trial.note_duplicates().await;
+    cut(trial).await?;
+    trial.clients = Some(load.stop().await?);
     Ok(())
 }
 
 /// Starts the product, and cuts the power at one of the steps, or after `longest_ms`.
 async fn cut_during_start(
-    run: &mut Run,
+    trial: &mut Trial,
     places: &[&'static str],
     steps: RangeInclusive<u64>,
     longest_ms: u64,
 ) -> anyhow::Result<()> {
-    set_trap(run, places, steps)?;
-    run.server.spawn()?;
-    let power = power(run)?;
+    set_trap(trial, places, steps)?;
+    trial.server.spawn()?;
+    let power = power(trial)?;
     let _ = timeout(Duration::from_millis(longest_ms), power.sprung()).await;
-    cut(run).await
+    cut(trial).await
 }
 
 fn set_trap(
-    run: &mut Run,
+    trial: &mut Trial,
     places: &[&'static str],
     steps: RangeInclusive<u64>,
 ) -> anyhow::Result<()> {
-    let within = places[run.rng.gen_range(0..places.len())];
-    let trap = Trap { within, steps: run.rng.gen_range(steps) };
-    power(run)?.faults(|faults| faults.trap = Some(trap));
+    let within = places[trial.rng.gen_range(0..places.len())];
+    let trap = Trap { within, steps: trial.rng.gen_range(steps) };
+    power(trial)?.faults(|faults| faults.trap = Some(trap));
     Ok(())
 }
 
-fn power(run: &mut Run) -> anyhow::Result<Arc<Power>> {
-    let disk = run.place.disk().context("this mode has a disk of its own")?;
+fn power(trial: &mut Trial) -> anyhow::Result<Arc<Power>> {
+    let disk = trial.place.disk().context("this mode has a disk of its own")?;
     Ok(disk.power().clone())
 }
 
-pub(super) async fn cut(run: &mut Run) -> anyhow::Result<()> {
-    let power = power(run)?;
+pub(super) async fn cut(trial: &mut Trial) -> anyhow::Result<()> {
+    let power = power(trial)?;
     power.hold();
-    run.kill(|| power.release()).await?;
-    let seed = run.rng.r#gen();
-    run.place.disk().context("this mode has a disk of its own")?.cut(seed).await
+    trial.kill(|| power.release()).await?;
+    let seed = trial.rng.r#gen();
+    trial.place.disk().context("this mode has a disk of its own")?.cut(seed).await
 }

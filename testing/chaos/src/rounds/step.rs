@@ -7,28 +7,29 @@ use anyhow::{Context, bail};
 use tokio::time::{Instant, sleep};
 use tributary_test_client::{Status, post};
 
-use super::Run;
+use super::Trial;
 use super::eio::{JOURNAL, LOG, SHARDS};
 use crate::disk::Step;
 
 /// The number of rounds in which the same step fails: in each folder, with ENOSPC and with EIO.
 const WAYS: u64 = 6;
-/// A shard that failed is opened anew within a second.
+/// How long the product may take to reach a step, or to write a checkpoint afterwards. A shard that
+/// failed is opened anew within a second.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Time between two flushes. Shards write at each flush.
 const FLUSH: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) async fn round(run: &mut Run, number: u64) -> anyhow::Result<()> {
-    if !run.begin().await? {
+pub(super) async fn round(trial: &mut Trial, number: u64) -> anyhow::Result<()> {
+    if !trial.begin().await? {
         return Ok(());
     }
     let within = [JOURNAL, LOG, SHARDS][(number % 3) as usize];
     let step = Step { within, steps: 1 + (number - 1) / WAYS, is_full: number.is_multiple_of(2) };
-    let load = run.take_crew()?.load(run.server.ports());
-    let disk = run.place.disk().context("this mode has a disk of its own")?.power();
+    let load = trial.take_clients()?.load(trial.server.ports());
+    let disk = trial.place.disk().context("this mode has a disk of its own")?.power();
     disk.faults(|faults| faults.fail_step = Some(step));
-    let port = run.server.api_port();
+    let port = trial.server.api_port();
     let began = Instant::now();
     while disk.faults(|faults| faults.fail_step.is_some()) {
         if began.elapsed() > LIMIT + FLUSH * step.steps as u32 {
@@ -40,9 +41,9 @@ pub(super) async fn round(run: &mut Run, number: u64) -> anyhow::Result<()> {
         }
         sleep(PAUSE).await;
     }
-    run.pause(50, 300).await;
-    run.crew = Some(load.stop().await?);
-    run.drain().await?;
+    trial.pause(50, 300).await;
+    trial.clients = Some(load.stop().await?);
+    trial.drain().await?;
     let began = Instant::now();
     while post(port, CHECKPOINT).await?.status != Status::Http(204) {
         if began.elapsed() > LIMIT {

@@ -52,7 +52,7 @@ async fn live(disk: &MemoryDisk, boot: u8, requests: &[Vec<u8>]) -> anyhow::Resu
     let clock = Arc::new(TokioClock::starting_at_ns(NOW_NS));
     let files = Arc::new(disk.clone());
     let (edge, handle) =
-        Edge::open(Options::default(), fresh, files, clock, Arc::new(Takes)).await?;
+        Edge::open(Options::default(), fresh, files, clock, Arc::new(AcceptingShards)).await?;
     let (stop, stopped) = Shutdown::channel();
     let running = tokio::spawn(edge.run(stopped));
     // The last window is still open when the process ends. The next process flushes it.
@@ -96,10 +96,10 @@ async fn files(disk: &MemoryDisk) -> anyhow::Result<Vec<u8>> {
 }
 
 /// Shards that accept every message.
-struct Takes;
+struct AcceptingShards;
 
 #[async_trait]
-impl Shards for Takes {
+impl Shards for AcceptingShards {
     async fn count(&self) -> u16 {
         2
     }

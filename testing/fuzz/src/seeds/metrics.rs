@@ -61,9 +61,11 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
             }),
         ]
     });
-    let request = |data| {
-        let metric = Metric { unit: "By/s".into(), ..otlp::metric("a.b", data) };
-        metrics_request(Some(resource(attributes())), [metric]).encode_to_vec()
-    };
-    kinds.chain([Data::Summary(Summary { data_points: vec![summary] })]).map(request).collect()
+    kinds
+        .chain([Data::Summary(Summary { data_points: vec![summary] })])
+        .map(|data| {
+            let metric = Metric { unit: "By/s".into(), ..otlp::metric("a.b", data) };
+            metrics_request(Some(resource(attributes())), [metric]).encode_to_vec()
+        })
+        .collect()
 }

@@ -20,10 +20,10 @@ pub(crate) const NOW_NS: u64 = 1_700_000_003_000_000_000;
 const DAY_NS: u64 = 86_400_000_000_000;
 
 /// A target's name and its seeds.
-pub type OfTarget = (&'static str, Vec<Vec<u8>>);
+pub type TargetSeeds = (&'static str, Vec<Vec<u8>>);
 
 /// The seeds of every target; the same each time.
-pub fn all() -> anyhow::Result<Vec<OfTarget>> {
+pub fn all() -> anyhow::Result<Vec<TargetSeeds>> {
     let requests = requests();
     let json: Vec<_> =
         requests.iter().map(|request| json(request)).collect::<anyhow::Result<_>>()?;
@@ -54,18 +54,18 @@ pub(crate) fn request(spans: usize, groups: usize, seed: u64) -> Vec<u8> {
 }
 
 fn requests() -> Vec<Vec<u8>> {
-    let of = Shape::of(4, 8);
+    let shape = Shape::of(4, 8);
     vec![
         Vec::new(),
         request(1, 2, 2),
         request(3, 6, 3),
         request(9, 4, 4),
-        shaped_request(&Shape { shuffled: true, ..of.clone() }, 5, NOW_NS),
-        shaped_request(&Shape { distinct_values: true, ..of.clone() }, 6, NOW_NS),
-        shaped_request(&Shape { spans_per_resource: 1, instances: 2, ..of.clone() }, 7, NOW_NS),
+        shaped_request(&Shape { shuffled: true, ..shape.clone() }, 5, NOW_NS),
+        shaped_request(&Shape { distinct_values: true, ..shape.clone() }, 6, NOW_NS),
+        shaped_request(&Shape { spans_per_resource: 1, instances: 2, ..shape.clone() }, 7, NOW_NS),
         calls_to_models(),
-        shaped_request(&of, 8, NOW_NS - 40 * DAY_NS),
-        shaped_request(&of, 9, NOW_NS + DAY_NS),
+        shaped_request(&shape, 8, NOW_NS - 40 * DAY_NS),
+        shaped_request(&shape, 9, NOW_NS + DAY_NS),
     ]
 }
 
@@ -147,7 +147,9 @@ mod tests {
                 "query_messages" => tributary_query::span_series::fuzzing::check,
                 other => panic!("{other} has seeds and no target"),
             };
-            seeds.iter().for_each(|seed| check(seed));
+            for seed in &seeds {
+                check(seed);
+            }
         }
     }
 }

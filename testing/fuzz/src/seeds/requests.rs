@@ -113,12 +113,14 @@ fn samples_with_references() -> Vec<u8> {
             .add(&mut vec![("__name__", "up"), ("job", job)], &[(1, 0.1.into()), (2, 1.0.into())]);
     }
     let request = request.finish();
-    let mut rows = Vec::from_iter(request.rows());
+    let mut rows: Vec<_> = request.rows().collect();
     rows.sort_by_key(|row| row.id);
-    rows[1..].iter_mut().for_each(|row| row.is_known = true);
+    for row in &mut rows[1..] {
+        row.is_known = true;
+    }
     let mut writer = BatchWriter::new(1);
     writer.begin_tenant(&tenant);
-    writer.add_series(&Vec::from_iter(&rows));
+    writer.add_series(&rows.iter().collect::<Vec<_>>());
     writer.finish().concat()
 }
 

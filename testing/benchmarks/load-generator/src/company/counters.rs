@@ -59,12 +59,12 @@ pub fn write_counters(
     out: &mut impl Write,
 ) -> anyhow::Result<()> {
     let company = &traffic.company;
-    let mut all = HashMap::<LabelSet, Counters, FixedState>::default();
+    let mut by_label_set = HashMap::<LabelSet, Counters, FixedState>::default();
     let last_s = seconds.end - seconds.end % SAMPLE_EVERY_S;
     // No version lives longer than a day, so older spans are in no counter that goes on.
     for second in origin.max(seconds.start.saturating_sub(DAY_S))..last_s {
         for span in traffic.spans(second) {
-            let counters = all.entry(LabelSet::of(company, &span));
+            let counters = by_label_set.entry(LabelSet::from_span(company, &span));
             counters.or_insert_with(|| Counters::new(metric)).add(span.duration_ns);
         }
         let now_s = second + 1;
@@ -72,18 +72,18 @@ pub fn write_counters(
             continue;
         }
         if now_s > seconds.start {
-            for counters in all.values_mut() {
+            for counters in by_label_set.values_mut() {
                 counters.samples.extend_from_slice(&counters.totals);
             }
         }
         let has_ended = |label_set: &LabelSet, _: &mut Counters| {
             label_set.version != company.version(label_set.service, now_s)
         };
-        for (label_set, mut counters) in all.extract_if(has_ended) {
+        for (label_set, mut counters) in by_label_set.extract_if(has_ended) {
             counters.write(label_set.labels(company, metric), now_s, out)?;
         }
         if now_s > seconds.start && (now_s.is_multiple_of(LINE_S) || now_s == last_s) {
-            for (label_set, counters) in &mut all {
+            for (label_set, counters) in &mut by_label_set {
                 counters.write(label_set.labels(company, metric), now_s, out)?;
             }
         }
@@ -92,7 +92,7 @@ pub fn write_counters(
 }
 
 impl LabelSet {
-    fn of(company: &Company, span: &Span) -> Self {
+    fn from_span(company: &Company, span: &Span) -> Self {
         let Instance { service, version, .. } = span.instance;
         let Span { operation, has_failed, .. } = *span;
         LabelSet { service, version, operation, region: company.region(span.instance), has_failed }
@@ -151,13 +151,13 @@ impl Counters {
         }
         let series = self.totals.len();
         let ages = (0..(self.samples.len() / series) as u32).rev();
-        let timestamps =
-            Vec::from_iter(ages.map(|age| u64::from(last_s - age * SAMPLE_EVERY_S) * 1000));
+        let timestamps: Vec<_> =
+            ages.map(|age| u64::from(last_s - age * SAMPLE_EVERY_S) * 1000).collect();
         for index in 0..series {
             if series > 1 {
                 labels.insert("le", BOUNDS_MS.get(index).map_or("+Inf".into(), u64::to_string));
             }
-            let values = Vec::from_iter(self.samples[index..].iter().step_by(series).copied());
+            let values: Vec<_> = self.samples[index..].iter().step_by(series).copied().collect();
             let line = Line { metric: &labels, values: &values, timestamps: &timestamps };
             serde_json::to_writer(&mut *out, &line)?;
             writeln!(out)?;
@@ -195,39 +195,40 @@ mod tests {
         for part in parts {
             write_counters(&traffic, metric, ORIGIN, part.clone(), &mut out).unwrap();
         }
-        let mut all = Samples::new();
+        let mut by_series = Samples::new();
         for line in String::from_utf8(out).unwrap().lines() {
             let line: Value = serde_json::from_str(line).unwrap();
             let numbers = |key| serde_json::from_value::<Vec<u64>>(line[key].clone()).unwrap();
-            let of_series = all.entry(line["metric"].to_string()).or_default();
+            let points = by_series.entry(line["metric"].to_string()).or_default();
             for (time_ms, value) in numbers("timestamps").into_iter().zip(numbers("values")) {
-                assert_eq!(of_series.insert(time_ms, value), None);
+                assert_eq!(points.insert(time_ms, value), None);
             }
         }
-        all
+        by_series
     }
 
     /// The sum of the last samples of the series whose labels contain a text.
-    fn total(all: &Samples, text: &str) -> u64 {
-        let matching = all.iter().filter(|(labels, _)| labels.contains(text));
+    fn total(by_series: &Samples, text: &str) -> u64 {
+        let matching = by_series.iter().filter(|(labels, _)| labels.contains(text));
         matching.filter_map(|(_, samples)| samples.values().last()).sum()
     }
 
     #[test]
     fn the_counters_end_with_all_spans_wherever_the_period_is_divided() {
         let divided_at = |second| samples(Metric::Calls, &[ORIGIN..second, second..END]);
-        let all = divided_at(END - 600);
-        assert_eq!(total(&all, "calls_total"), u64::from(END - ORIGIN));
-        assert!(all == divided_at(ORIGIN + 1000));
+        let by_series = divided_at(END - 600);
+        assert_eq!(total(&by_series, "calls_total"), u64::from(END - ORIGIN));
+        assert!(by_series == divided_at(ORIGIN + 1000));
     }
 
     #[test]
     fn a_bucket_counts_the_spans_up_to_its_bound() {
-        let all = samples(Metric::Buckets, &[ORIGIN..ORIGIN + 300, ORIGIN + 300..ORIGIN + 600]);
+        let by_series =
+            samples(Metric::Buckets, &[ORIGIN..ORIGIN + 300, ORIGIN + 300..ORIGIN + 600]);
         let traffic = Traffic::new(SMALL);
         let spans = (ORIGIN..ORIGIN + 600).flat_map(|second| traffic.spans(second));
         let quick = spans.filter(|span| span.duration_ns <= 10_000_000).count();
-        assert_eq!(total(&all, r#""le":"10""#), quick as u64);
-        assert_eq!(total(&all, r#""le":"+Inf""#), 600);
+        assert_eq!(total(&by_series, r#""le":"10""#), quick as u64);
+        assert_eq!(total(&by_series, r#""le":"+Inf""#), 600);
     }
 }

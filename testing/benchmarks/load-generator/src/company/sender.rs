@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use tributary_test_client::{Body, Channel, Protocol};
 use tributary_traffic::company::{Traffic, request};
 
-use crate::load::Answer;
+use crate::load::ExportOutcome;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
@@ -44,14 +44,14 @@ pub async fn send(traffic: &Traffic, options: &SendOptions) -> anyhow::Result<()
     ensure!(options.to.len() == regions as usize, "give --to once for each of {regions} regions");
     let mut terminate = signal(SignalKind::terminate())?;
     let addresses = (0..options.in_flight).flat_map(|_| &options.to);
-    let channels = Vec::from_iter(addresses.map(|to| Channel::new(Protocol::Http, *to)));
+    let channels: Vec<_> = addresses.map(|to| Channel::new(Protocol::Http, *to)).collect();
     let first: u32 = fs::read_to_string(&options.progress)?.trim().parse()?;
     let new_progress = options.progress.with_extension("new");
     let began = Instant::now();
     for second in (first..options.until).step_by(options.in_flight as usize) {
         let next = second.saturating_add(options.in_flight).min(options.until);
         let bodies = (second..next).flat_map(|second| bodies(traffic, second));
-        let mut unsent = Vec::from_iter(channels.iter().zip(bodies));
+        let mut unsent: Vec<_> = channels.iter().zip(bodies).collect();
         let end = SystemTime::UNIX_EPOCH + Duration::from_secs(next.into());
         let is_over_at = Instant::now() + end.duration_since(SystemTime::now()).unwrap_or_default();
         let earliest = began + Duration::from_secs((second - first).into()) / options.speed;
@@ -86,12 +86,14 @@ async fn export(requests: Vec<(&Channel, Body)>) -> anyhow::Result<Vec<(&Channel
     let mut unsent = Vec::new();
     let responses = join_all(requests.iter().map(|(channel, body)| channel.export(body))).await;
     for ((channel, body), response) in requests.into_iter().zip(responses) {
-        match Answer::of(response) {
-            Answer::Acked => {}
+        match ExportOutcome::from_export(response) {
+            ExportOutcome::Acked => {}
             // A request that may have been counted is repeated too, since an edge recognises it.
-            Answer::Retry { .. } | Answer::Unknown(_) => unsent.push((channel, body)),
-            Answer::Partial { rejected_spans } => bail!("{rejected_spans} spans were rejected"),
-            Answer::Refused(response) => bail!("a request was refused: {response}"),
+            ExportOutcome::Retry { .. } | ExportOutcome::Unknown(_) => unsent.push((channel, body)),
+            ExportOutcome::Partial { rejected_spans } => {
+                bail!("{rejected_spans} spans were rejected")
+            }
+            ExportOutcome::Refused(response) => bail!("a request was refused: {response}"),
         }
     }
     Ok(unsent)

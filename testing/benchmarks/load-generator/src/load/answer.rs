@@ -5,7 +5,7 @@ use std::time::Duration;
 use tributary_test_client::{ExportError, Response, Status};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ExportOutcome {
     Acked,
     /// The receiver accepted only some of the spans.
     Partial {
@@ -20,23 +20,27 @@ pub(crate) enum Answer {
     Unknown(String),
 }
 
-impl Answer {
-    pub(crate) fn of(exported: Result<Response, ExportError>) -> Answer {
+impl ExportOutcome {
+    pub(crate) fn from_export(exported: Result<Response, ExportError>) -> ExportOutcome {
         let response = match exported {
             Ok(response) => response,
-            Err(ExportError::NotSent(_)) => return Answer::Retry { after: None },
-            Err(error @ ExportError::NoResponse(_)) => return Answer::Unknown(error.to_string()),
+            Err(ExportError::NotSent(_)) => return ExportOutcome::Retry { after: None },
+            Err(error @ ExportError::NoResponse(_)) => {
+                return ExportOutcome::Unknown(error.to_string());
+            }
         };
         match response.status {
             Status::GRPC_OK | Status::Http(200) => match response.rejected_spans() {
-                Ok(0) => Answer::Acked,
-                Ok(rejected_spans) => Answer::Partial { rejected_spans },
-                Err(error) => Answer::Unknown(format!("the response cannot be read: {error}")),
+                Ok(0) => ExportOutcome::Acked,
+                Ok(rejected_spans) => ExportOutcome::Partial { rejected_spans },
+                Err(error) => {
+                    ExportOutcome::Unknown(format!("the response cannot be read: {error}"))
+                }
             },
             Status::GRPC_UNAVAILABLE | Status::Http(429 | 502..=504) => {
-                Answer::Retry { after: response.retry_after }
+                ExportOutcome::Retry { after: response.retry_after }
             }
-            _ => Answer::Refused(response.to_string()),
+            _ => ExportOutcome::Refused(response.to_string()),
         }
     }
 }

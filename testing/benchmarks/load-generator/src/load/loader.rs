@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tributary_test_client::{self as client, Channel, Credentials};
 use tributary_traffic::spans::{Catalogue, Generator};
 
-use super::answer::Answer;
+use super::answer::ExportOutcome;
 use super::options::{Options, Protocol};
 use super::pace::Pace;
 use super::report::{Expected, Percentiles, Report};
@@ -19,7 +19,7 @@ use super::supply::{Sending, Supply};
 use crate::cpu;
 use crate::recording;
 
-/// A run that is ready to start: all requests are built, and all connections are made.
+/// A load test that is ready to start: all requests are built, and all connections are made.
 pub struct Prepared {
     options: Options,
     generator: Generator,
@@ -27,7 +27,7 @@ pub struct Prepared {
     channels: Vec<Arc<Channel>>,
 }
 
-/// The time that requests in flight may take after the end of the run.
+/// The time that requests in flight may take after the end of the load.
 const GRACE: Duration = Duration::from_secs(30);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
@@ -70,26 +70,26 @@ impl Prepared {
         let every = options.rate.map(|rate| Duration::from_secs_f64(options.spans as f64 / rate));
         let cpu_before = cpu::process_seconds()?;
         let began = Instant::now();
-        let run = Arc::new(Run {
+        let trial = Arc::new(Trial {
             pace: Pace::new(lasts, every, options.requests),
             give_up: began + lasts + GRACE,
             state: Mutex::new(State { supply, outcome: Outcome::default() }),
         });
         let mut workers = JoinSet::new();
         for number in 0..options.connections * options.in_flight {
-            workers.spawn(worker(run.clone(), channels[number % channels.len()].clone()));
+            workers.spawn(worker(trial.clone(), channels[number % channels.len()].clone()));
         }
         while let Some(ended) = workers.join_next().await {
             ended.context("a worker failed")??;
         }
         let seconds = began.elapsed().as_secs_f64();
         let cpu_seconds = cpu::process_seconds()? - cpu_before;
-        let mut state = run.state.lock();
+        let mut state = trial.state.lock();
         Ok(state.report(generator.catalogue(), seconds, cpu_seconds))
     }
 }
 
-struct Run {
+struct Trial {
     pace: Pace,
     give_up: Instant,
     state: Mutex<State>,
@@ -114,61 +114,60 @@ struct Outcome {
     errors: BTreeMap<String, u64>,
 }
 
-impl Run {}
-
-async fn worker(run: Arc<Run>, channel: Arc<Channel>) -> anyhow::Result<()> {
-    while let Some(due) = run.pace.next().await {
-        let taken = run.state.lock().supply.take(now_ns()?);
+async fn worker(trial: Arc<Trial>, channel: Arc<Channel>) -> anyhow::Result<()> {
+    while let Some(due) = trial.pace.next().await {
+        let taken = trial.state.lock().supply.take(now_ns()?);
         let sending = taken.context("there are fewer prepared requests than workers")?;
         let since = due.since();
-        let answer = send(&run, &channel, &sending).await;
-        run.state.lock().record_outcome(sending, answer, since.elapsed());
+        let answer = send(&trial, &channel, &sending).await;
+        trial.state.lock().record_outcome(sending, answer, since.elapsed());
     }
     Ok(())
 }
 
 /// Sends the same bytes until they are accepted or rejected, or the time is up.
-async fn send(run: &Run, channel: &Channel, sending: &Sending) -> Answer {
+async fn send(trial: &Trial, channel: &Channel, sending: &Sending) -> ExportOutcome {
     let mut backoff = INITIAL_BACKOFF;
     loop {
-        run.state.lock().outcome.sent_bytes += sending.body.framed.len() as u64;
-        let answer = timeout_at(run.give_up, channel.export(&sending.body))
-            .await
-            .map_or_else(|_| Answer::Unknown("no answer came".into()), Answer::of);
-        let Answer::Retry { after } = answer else { return answer };
+        trial.state.lock().outcome.sent_bytes += sending.body.framed.len() as u64;
+        let answer = timeout_at(trial.give_up, channel.export(&sending.body)).await.map_or_else(
+            |_| ExportOutcome::Unknown("no answer came".into()),
+            ExportOutcome::from_export,
+        );
+        let ExportOutcome::Retry { after } = answer else { return answer };
         let wait = after.unwrap_or(backoff);
-        if Instant::now() + wait >= run.give_up {
-            return Answer::Refused("not taken to the end".into());
+        if Instant::now() + wait >= trial.give_up {
+            return ExportOutcome::Refused("not taken to the end".into());
         }
         sleep(wait).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
-        run.state.lock().outcome.retries += 1;
+        trial.state.lock().outcome.retries += 1;
     }
 }
 
 impl State {
-    fn record_outcome(&mut self, sending: Sending, answer: Answer, took: Duration) {
+    fn record_outcome(&mut self, sending: Sending, answer: ExportOutcome, took: Duration) {
         let outcome = &mut self.outcome;
         let spans = sending.spans as u64;
         let acked = match answer {
-            Answer::Acked => true,
-            Answer::Partial { rejected_spans } => {
+            ExportOutcome::Acked => true,
+            ExportOutcome::Partial { rejected_spans } => {
                 outcome.rejected_spans += rejected_spans;
                 true
             }
-            Answer::Refused(said) => {
+            ExportOutcome::Refused(said) => {
                 outcome.failed_requests += 1;
                 outcome.note(&said);
                 false
             }
-            Answer::Unknown(said) => {
+            ExportOutcome::Unknown(said) => {
                 outcome.unknown_requests += 1;
                 outcome.unknown_spans += spans;
                 outcome.note(&said);
                 false
             }
             // `send` never returns this variant.
-            Answer::Retry { .. } => false,
+            ExportOutcome::Retry { .. } => false,
         };
         if acked {
             outcome.acked_spans += spans;
@@ -192,10 +191,10 @@ impl State {
             retries: outcome.retries,
             sent_bytes: outcome.sent_bytes,
             spans_per_second: outcome.acked_spans as f64 / seconds,
-            ack_ms: Percentiles::of(&mut latencies),
+            ack_ms: Percentiles::from_latencies(&mut latencies),
             cpu_seconds,
             errors: outcome.errors,
-            tally: Expected::of(&tally, catalogue),
+            tally: Expected::from_tally(&tally, catalogue),
         }
     }
 }

@@ -22,7 +22,7 @@ mod pace;
 mod report;
 mod supply;
 
-pub(crate) use answer::Answer;
+pub(crate) use answer::ExportOutcome;
 pub use loader::{Prepared, prepare};
 pub use options::{Options, Protocol};
 pub use report::Report;

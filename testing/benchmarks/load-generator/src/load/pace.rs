@@ -1,4 +1,4 @@
-//! The schedule of requests: when the next one is due, and when the run ends.
+//! The schedule of requests: when the next one is due, and when the load ends.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;

@@ -1,4 +1,4 @@
-//! The result of a run, which is printed as one line of JSON.
+//! The result of a load test, which is printed as one line of JSON.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub struct Expected {
 }
 
 impl Percentiles {
-    pub(super) fn of(latencies: &mut [Duration]) -> Self {
+    pub(super) fn from_latencies(latencies: &mut [Duration]) -> Self {
         latencies.sort_unstable();
         let at = |part: f64| {
             let nth = (latencies.len() as f64 * part).ceil() as usize;
@@ -70,7 +70,7 @@ impl Percentiles {
 }
 
 impl Expected {
-    pub(super) fn of(tally: &Tally<GroupIndex>, catalogue: &Catalogue) -> Self {
+    pub(super) fn from_tally(tally: &Tally<GroupIndex>, catalogue: &Catalogue) -> Self {
         let total = tally.total();
         let by_group = tally.spans_by_group();
         let mut services = BTreeMap::new();
@@ -97,9 +97,9 @@ mod tests {
     #[test]
     fn a_percentile_is_the_least_that_so_many_reach() {
         let mut latencies: Vec<_> = (1..=100).rev().map(Duration::from_millis).collect();
-        let found = Percentiles::of(&mut latencies);
+        let found = Percentiles::from_latencies(&mut latencies);
         assert_eq!((found.p50, found.p90, found.p99, found.max), (50.0, 90.0, 99.0, 100.0));
-        assert_eq!(Percentiles::of(&mut [Duration::from_millis(3)]).p50, 3.0);
-        assert_eq!(Percentiles::of(&mut []).p99, 0.0);
+        assert_eq!(Percentiles::from_latencies(&mut [Duration::from_millis(3)]).p50, 3.0);
+        assert_eq!(Percentiles::from_latencies(&mut []).p99, 0.0);
     }
 }

@@ -11,7 +11,7 @@ pub(super) struct Supply {
     requests: Vec<Request>,
     idle: VecDeque<usize>,
     compression: Compression,
-    /// The number of the next stamp. Each run begins with another one.
+    /// The number of the latest stamp. Each load test begins with a different one.
     number: u64,
     acked: Vec<Sent>,
 }
@@ -26,7 +26,8 @@ pub(super) struct Sent {
 /// A request that is being sent. It has to be returned by [`Supply::put`].
 pub(super) struct Sending {
     pub(super) sent: Sent,
-    /// Gives back what it was lent; a compressed one is only dropped.
+    /// The request's bytes. An uncompressed body is borrowed from the prepared request, and has to
+    /// go back to it.
     pub(super) body: Body,
     pub(super) spans: usize,
 }
@@ -67,8 +68,8 @@ impl Supply {
     }
 
     pub(super) fn tally(&self, groups: usize) -> Tally<GroupIndex> {
-        // A run has many millions of spans. One tally for each group saves a search for each of
-        // them.
+        // A load test has many millions of spans. One tally for each group saves a search for each
+        // of them.
         let mut by_group = vec![Tally::default(); groups];
         for sent in &self.acked {
             for (group, duration_ns, end_ns) in self.requests[sent.which].each_span(sent.end_ns) {
@@ -76,7 +77,9 @@ impl Supply {
             }
         }
         let mut tally = Tally::default();
-        by_group.iter().for_each(|part| tally.merge(part));
+        for part in &by_group {
+            tally.merge(part);
+        }
         tally
     }
 }

@@ -107,7 +107,7 @@ fn main() -> anyhow::Result<()> {
 
 /// The time between two requests.
 const STEP_NS: u64 = 5_000_000;
-/// The time of the first request. It is fixed, so that each run does the same work.
+/// The time of the first request. It is fixed, so that each execution does the same work.
 const START_NS: u64 = 1_798_761_604_000_000_000;
 
 fn measure(arguments: &Arguments, batch: &Batch, attributes: &str) {
@@ -193,7 +193,9 @@ impl HotPath {
             record.fixed([0; 26]);
             record.str(tenant.as_str());
             record.fixed(fingerprint.to_le_bytes());
-            [1, now_ns, 1, 512, 0, 0].into_iter().for_each(|number| record.varint_u64(number));
+            for number in [1, now_ns, 1, 512, 0, 0] {
+                record.varint_u64(number);
+            }
             partial.encode(&mut record);
             took.record_bytes += std::hint::black_box(record.into_bytes()).len();
             lap(&mut took.record);
@@ -208,9 +210,9 @@ impl HotPath {
     fn check(&self, batch: &Batch) {
         let batches = self.gathered.batches(&[], 1, |_| 1, &self.groups);
         let content = DeltaSet::decode(&batches[&0][0]).expect("canonical");
-        let of_tenant = &content.tenants[&Tenant::default()];
-        let of_layout = &of_tenant.layouts[&self.config.layout.id()];
-        let layout = &of_layout.layout;
+        let tenant_content = &content.tenants[&Tenant::default()];
+        let layout_content = &tenant_content.layouts[&self.config.layout.id()];
+        let layout = &layout_content.layout;
         let counted = |(end, delta): (&WindowEnd, &Delta)| {
             (
                 end.0,
@@ -223,15 +225,17 @@ impl HotPath {
         };
         // The generator's sums do not tell nested spans from others.
         let mut merged = LayoutContent { layout: layout.clone(), groups: Default::default() };
-        for of in of_layout.groups.values().filter(|of| of.group.family == Family::Spans) {
-            let mut of = of.clone();
-            of.group.dimensions.remove(NESTED);
-            merged.add(of.group.id(&Tenant::default()), of);
+        for counts in
+            layout_content.groups.values().filter(|counts| counts.group.family == Family::Spans)
+        {
+            let mut counts = counts.clone();
+            counts.group.dimensions.remove(NESTED);
+            merged.add(counts.group.id(&Tenant::default()), counts);
         }
-        let mut found =
-            Vec::from_iter(merged.groups.values().flat_map(|group| &group.windows).map(counted));
-        let mut expected =
-            Vec::from_iter(batch.tally.deltas().map(|(_, end, delta)| (end.0, delta.clone())));
+        let mut found: Vec<_> =
+            merged.groups.values().flat_map(|group| &group.windows).map(counted).collect();
+        let mut expected: Vec<_> =
+            batch.tally.deltas().map(|(_, end, delta)| (end.0, delta.clone())).collect();
         let key = |(end, delta): &(i64, tributary_oracle::Delta)| {
             (*end, delta.sum_us, delta.buckets.clone(), delta.grid_sum)
         };

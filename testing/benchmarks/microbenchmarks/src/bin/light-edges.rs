@@ -33,8 +33,9 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 const WINDOW: Duration = Duration::from_secs(10);
-/// These two are as in an edge's process.
+/// An edge's timeout for the response of a core, as in an edge's process.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The period over which the flushes of the edges are spread, as in an edge's process.
 const FLUSH_SPREAD: Duration = Duration::from_secs(1);
 const MAX_SPAN_NS: u64 = 100_000_000;
 
@@ -87,7 +88,7 @@ impl Arguments {
             Arc::new(RealDisk::open(self.dir.join(number.to_string()), real::Options::default())?);
         let identity = self.join(number, disk.clone()).await?;
         let credentials = identity.credentials();
-        let mut cores = Vec::from_iter(credentials.cores.iter().map(|core| core.link.clone()));
+        let mut cores: Vec<_> = credentials.cores.iter().map(|core| core.link.clone()).collect();
         cores.rotate_left(number % credentials.cores.len());
         let endpoint = Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into())?;
         let link = Link::new(

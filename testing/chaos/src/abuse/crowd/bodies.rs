@@ -177,13 +177,15 @@ fn before_text(bytes: u64) -> Vec<u8> {
     // message.
     let steps: [(u8, &[u8]); 6] =
         [(0x0a, &[]), (0x12, &key), (0x4a, &name), (0x12, &[]), (0x12, &[]), (0x0a, &[])];
-    steps.into_iter().fold(Vec::new(), |inside, (tag, before)| {
-        let mut all = before.to_vec();
-        all.push(tag);
-        encode_varint(inside.len() as u64 + bytes, &mut all);
-        all.extend(inside);
-        all
-    })
+    let mut prefix = Vec::new();
+    for (tag, before) in steps {
+        let mut outer = before.to_vec();
+        outer.push(tag);
+        encode_varint(prefix.len() as u64 + bytes, &mut outer);
+        outer.extend(prefix);
+        prefix = outer;
+    }
+    prefix
 }
 
 #[cfg(test)]
@@ -214,7 +216,8 @@ mod tests {
             assert_eq!(*tag, [0x2a, 0x0a][levels % 2]);
             let length = prost::decode_length_delimiter(&mut rest).unwrap();
             assert_eq!(length, rest.len());
-            (at, levels) = (rest, levels + 1);
+            at = rest;
+            levels += 1;
         }
         assert_eq!(levels, 2 * LEVELS);
     }

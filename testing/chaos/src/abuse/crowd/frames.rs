@@ -25,7 +25,7 @@ const MAX_HEADER_LIST_SIZE: u16 = 6;
 
 /// A frame from the server that the hostile clients react to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum ServerFrame {
     /// A SETTINGS frame, which has to be acknowledged.
     Settings {
         /// The maximum size of a header list, if the server announces one.
@@ -46,7 +46,7 @@ pub(super) fn settings(into: &mut Vec<u8>) {
     frame(SETTINGS, 0, 0, &[], into);
 }
 
-/// The head of a call, whose body is to come.
+/// Writes the header block of a call whose body is still to come, in as many frames as it needs.
 pub(super) fn headers(stream: u32, block: &[u8], into: &mut Vec<u8>) {
     let mut parts = block.chunks(MAX_PAYLOAD_BYTES).enumerate().peekable();
     while let Some((at, part)) = parts.next() {
@@ -114,14 +114,14 @@ fn length(mut bytes: usize, into: &mut Vec<u8>) {
 
 /// The bytes that were received but are not parsed yet.
 #[derive(Default)]
-pub(super) struct Listening(BytesMut);
+pub(super) struct FrameReader(BytesMut);
 
-impl Listening {
+impl FrameReader {
     /// The next frame; `None` at the end of the connection. Dropping the future loses nothing.
-    pub(super) async fn next(&mut self, from: &mut OwnedReadHalf) -> Option<Heard> {
+    pub(super) async fn next(&mut self, from: &mut OwnedReadHalf) -> Option<ServerFrame> {
         loop {
-            if let Some(heard) = self.take() {
-                return Some(heard);
+            if let Some(received) = self.take() {
+                return Some(received);
             }
             if from.read_buf(&mut self.0).await.ok()? == 0 {
                 return None;
@@ -129,7 +129,7 @@ impl Listening {
         }
     }
 
-    fn take(&mut self) -> Option<Heard> {
+    fn take(&mut self) -> Option<ServerFrame> {
         let head: [u8; HEAD_BYTES] = self.0.get(..HEAD_BYTES)?.try_into().ok()?;
         let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
         if self.0.len() < HEAD_BYTES + length {
@@ -143,13 +143,13 @@ impl Listening {
         };
         Some(match (head[3], head[4] & ACK) {
             (SETTINGS, 0) => {
-                Heard::Settings { head_bytes: setting(&payload, MAX_HEADER_LIST_SIZE) }
+                ServerFrame::Settings { head_bytes: setting(&payload, MAX_HEADER_LIST_SIZE) }
             }
-            (PING, 0) => Heard::Ping(payload[..].try_into().unwrap_or_default()),
-            (GOAWAY, _) => Heard::GoAway { code: number(4) },
-            (RST_STREAM, _) => Heard::Reset { code: number(0) },
-            (HEADERS, _) => Heard::Answer,
-            _ => Heard::Other,
+            (PING, 0) => ServerFrame::Ping(payload[..].try_into().unwrap_or_default()),
+            (GOAWAY, _) => ServerFrame::GoAway { code: number(4) },
+            (RST_STREAM, _) => ServerFrame::Reset { code: number(0) },
+            (HEADERS, _) => ServerFrame::Answer,
+            _ => ServerFrame::Other,
         })
     }
 }
@@ -164,11 +164,11 @@ fn setting(payload: &[u8], wanted: u16) -> Option<u32> {
 }
 
 /// Sends the replies that HTTP/2 requires, so that the server keeps the connection open.
-pub(super) async fn reply(heard: Heard, to: &mut OwnedWriteHalf) -> std::io::Result<()> {
+pub(super) async fn reply(received: ServerFrame, to: &mut OwnedWriteHalf) -> std::io::Result<()> {
     let mut bytes = Vec::new();
-    match heard {
-        Heard::Settings { .. } => frame(SETTINGS, ACK, 0, &[], &mut bytes),
-        Heard::Ping(payload) => frame(PING, ACK, 0, &payload, &mut bytes),
+    match received {
+        ServerFrame::Settings { .. } => frame(SETTINGS, ACK, 0, &[], &mut bytes),
+        ServerFrame::Ping(payload) => frame(PING, ACK, 0, &payload, &mut bytes),
         _ => return Ok(()),
     }
     to.write_all(&bytes).await
@@ -195,17 +195,17 @@ mod tests {
         // SETTINGS_MAX_FRAME_SIZE and SETTINGS_MAX_HEADER_LIST_SIZE.
         frame(SETTINGS, 0, 0, &[0, 5, 0, 0, 0x40, 0, 0, 6, 0, 1, 0, 0], &mut bytes);
         frame(GOAWAY, 0, 0, &[0, 0, 0, 0, 0, 0, 0, 11], &mut bytes);
-        let mut listening = Listening::default();
-        let heard: Vec<_> = bytes
+        let mut reader = FrameReader::default();
+        let received: Vec<_> = bytes
             .iter()
             .filter_map(|byte| {
-                listening.0.extend_from_slice(&[*byte]);
-                listening.take()
+                reader.0.extend_from_slice(&[*byte]);
+                reader.take()
             })
             .collect();
-        let settings = |head_bytes| Heard::Settings { head_bytes };
-        let expected = [settings(None), settings(Some(1 << 16)), Heard::GoAway { code: 11 }];
-        assert_eq!(heard, expected);
+        let settings = |head_bytes| ServerFrame::Settings { head_bytes };
+        let expected = [settings(None), settings(Some(1 << 16)), ServerFrame::GoAway { code: 11 }];
+        assert_eq!(received, expected);
     }
 
     #[tokio::test]

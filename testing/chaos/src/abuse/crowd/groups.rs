@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 use tributary_test_client::{Body, Protocol, Status};
 use tributary_traffic::otlp::{encode_traces, span, without_resource};
 
-use super::answers::AnswersOf;
+use super::responses::KindResponses;
 use crate::load::{Ports, Wire};
 
 const SENDERS: u32 = 8;
@@ -25,31 +25,31 @@ pub(super) fn join(
     ports: Ports,
     rate: u64,
     next: &Arc<AtomicU64>,
-    answers: &AnswersOf,
+    responses: &KindResponses,
     crowd: &mut JoinSet<()>,
 ) {
     let every = Duration::from_secs_f64((SPANS * u64::from(SENDERS)) as f64 / rate.max(1) as f64);
     for number in 0..SENDERS {
         let next = next.clone();
-        let answers = answers.clone();
+        let responses = responses.clone();
         crowd.spawn(async move {
             tokio::time::sleep(every * number / SENDERS).await;
-            send(ports, every, &next, &answers).await;
+            send(ports, every, &next, &responses).await;
         });
     }
 }
 
-async fn send(ports: Ports, every: Duration, next: &AtomicU64, answers: &AnswersOf) {
+async fn send(ports: Ports, every: Duration, next: &AtomicU64, responses: &KindResponses) {
     let wire = Wire::new(ports);
     let mut due = tokio::time::interval(every);
     due.set_missed_tick_behavior(MissedTickBehavior::Burst);
     loop {
         due.tick().await;
         let first = next.fetch_add(SPANS, Relaxed);
-        answers.add(SENT, SPANS);
-        let status = answers.export(wire.channel(Protocol::Grpc), &body(first)).await;
+        responses.add(SENT, SPANS);
+        let status = responses.export(wire.channel(Protocol::Grpc), &body(first)).await;
         if status == Some(Status::GRPC_OK) {
-            answers.add("new groups taken", SPANS);
+            responses.add("new groups taken", SPANS);
         } else {
             tokio::time::sleep(REJECTED_BACKOFF).await;
         }

@@ -6,7 +6,7 @@ use anyhow::Context;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use super::answers::{self, Counted};
+use super::responses::{self, Counted};
 use crate::abuse::Kind;
 use crate::abuse::process::Process;
 use crate::load::Ports;
@@ -59,7 +59,7 @@ impl Crowd {
     /// Stops the abuse, and returns the responses since it began.
     pub(in crate::abuse) async fn stop(&mut self) -> anyhow::Result<Counted> {
         self.tell("stop").await?;
-        answers::read(&self.hear().await?)
+        responses::read(&self.hear().await?)
     }
 
     async fn tell(&mut self, order: &str) -> anyhow::Result<()> {

@@ -8,8 +8,8 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::answers::AnswersOf;
-use super::frames::{self, Heard, Listening};
+use super::frames::{self, FrameReader, ServerFrame};
+use super::responses::KindResponses;
 use crate::load::Ports;
 
 pub(super) const CONNECTIONS: u32 = 64;
@@ -34,9 +34,9 @@ enum Filling {
     Many,
 }
 
-pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
+pub(super) fn join(ports: Ports, responses: &KindResponses, crowd: &mut JoinSet<()>) {
     for number in 0..CONNECTIONS {
-        let answers = answers.clone();
+        let responses = responses.clone();
         // Both ports speak HTTP/2.
         let port = if number % 2 == 0 { ports.grpc } else { ports.http };
         let filling = if number / 2 % 2 == 0 { Filling::Long } else { Filling::Many };
@@ -44,11 +44,11 @@ pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
             sleep(ARRIVAL * number / CONNECTIONS).await;
             loop {
                 let hold = Instant::now() + HOLD;
-                let ended = match timeout_at(hold, send(port, filling, &answers)).await {
+                let ended = match timeout_at(hold, send(port, filling, &responses)).await {
                     Ok(ended) => ended.unwrap_or_else(|_| "broken off".into()),
                     Err(_) => "held to the end".into(),
                 };
-                answers.note(ended);
+                responses.note(ended);
                 sleep(PAUSE).await;
             }
         });
@@ -56,26 +56,26 @@ pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
 }
 
 /// Runs until the server ends the connection, and returns how it did so.
-async fn send(port: u16, filling: Filling, answers: &AnswersOf) -> anyhow::Result<String> {
+async fn send(port: u16, filling: Filling, responses: &KindResponses) -> anyhow::Result<String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let _open = answers.open();
+    let _open = responses.open();
     let (mut from, mut to) = stream.into_split();
     let mut opening = frames::PREFACE.to_vec();
     frames::settings(&mut opening);
     to.write_all(&opening).await?;
-    let mut listening = Listening::default();
+    let mut reader = FrameReader::default();
     let mut is_sent = false;
-    while let Some(heard) = listening.next(&mut from).await {
-        frames::reply(heard, &mut to).await?;
-        match heard {
-            Heard::Settings { head_bytes } if !is_sent => {
+    while let Some(received) = reader.next(&mut from).await {
+        frames::reply(received, &mut to).await?;
+        match received {
+            ServerFrame::Settings { head_bytes } if !is_sent => {
                 to.write_all(&calls(head_bytes.unwrap_or(USUAL_LIMIT), filling)).await?;
-                answers.add(SENT, STREAMS.into());
+                responses.add(SENT, STREAMS.into());
                 is_sent = true;
             }
-            Heard::Answer => answers.note("answered"),
-            Heard::Reset { code } => answers.note(format!("reset {code}")),
-            Heard::GoAway { code } => return Ok(format!("GOAWAY {code}")),
+            ServerFrame::Answer => responses.note("answered"),
+            ServerFrame::Reset { code } => responses.note(format!("reset {code}")),
+            ServerFrame::GoAway { code } => return Ok(format!("GOAWAY {code}")),
             _ => {}
         }
     }

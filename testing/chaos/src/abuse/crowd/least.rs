@@ -1,10 +1,10 @@
-//! The minimum amount of each kind of abuse in half a round. A run with less fails, because it
+//! The minimum amount of each kind of abuse in half a round. A test with less fails, because it
 //! would prove nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::answers::MOST_OPEN;
+use super::responses::MOST_OPEN;
 use super::{groups, heads, resets, senders, slow};
 use crate::abuse::Kind;
 
@@ -33,11 +33,14 @@ pub(in crate::abuse) fn shortfalls(
 ) -> Vec<String> {
     let none = BTreeMap::new();
     let counted = counted.unwrap_or(&none);
-    let short = |Least { what, times }: Least| {
-        let found = found(what, counted);
-        (found < times).then(|| format!("{}: {what} {found}, at least {times} wanted", kind.name()))
-    };
-    least(kind, half, groups_rate).into_iter().filter_map(short).collect()
+    least(kind, half, groups_rate)
+        .into_iter()
+        .filter_map(|Least { what, times }: Least| {
+            let found = found(what, counted);
+            (found < times)
+                .then(|| format!("{}: {what} {found}, at least {times} wanted", kind.name()))
+        })
+        .collect()
 }
 
 const ANSWERED: &str = "requests answered";

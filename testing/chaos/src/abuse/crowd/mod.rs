@@ -9,7 +9,6 @@
 //!   │ ◀─ the responses it got ──┤   … and again, until its input ends
 //! ```
 
-mod answers;
 mod bodies;
 mod frames;
 mod groups;
@@ -17,6 +16,7 @@ mod handle;
 mod heads;
 mod least;
 mod resets;
+mod responses;
 mod senders;
 mod slow;
 
@@ -26,12 +26,12 @@ use std::sync::atomic::AtomicU64;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 use tokio::task::JoinSet;
 
-use self::answers::Answers;
-pub(super) use self::answers::Counted;
-pub(super) use self::answers::MOST_OPEN;
 use self::bodies::Bodies;
 pub(super) use self::handle::Crowd;
 pub(super) use self::least::shortfalls;
+pub(super) use self::responses::Counted;
+pub(super) use self::responses::MOST_OPEN;
+use self::responses::Responses;
 use crate::abuse::Kind;
 use crate::abuse::process;
 use crate::load::Ports;
@@ -54,15 +54,15 @@ pub async fn join(options: CrowdOptions) -> anyhow::Result<()> {
     let next_group = Arc::new(AtomicU64::new(0));
     println!("ready");
     while next(&mut orders, "go").await? {
-        let answers = Answers::default();
+        let responses = Responses::default();
         let mut crowd = JoinSet::new();
-        gather(&options, &bodies, &next_group, &answers, &mut crowd);
+        gather(&options, &bodies, &next_group, &responses, &mut crowd);
         let go_on = next(&mut orders, "stop").await?;
         crowd.shutdown().await;
         if !go_on {
             break;
         }
-        println!("{}", answers.line());
+        println!("{}", responses.line());
     }
     Ok(())
 }
@@ -80,21 +80,21 @@ fn gather(
     options: &CrowdOptions,
     bodies: &Bodies,
     next_group: &Arc<AtomicU64>,
-    answers: &Answers,
+    responses: &Responses,
     crowd: &mut JoinSet<()>,
 ) {
     let ports = Ports { grpc: options.grpc_port, http: options.http_port };
     for kind in &options.kinds {
-        let answers = answers.of(*kind);
+        let responses = responses.for_kind(*kind);
         match kind {
-            Kind::Slow => slow::join(ports, &answers, crowd),
-            Kind::Bombs => senders::join(ports, senders::BOMBS, &bodies.bombs, &answers, crowd),
-            Kind::Deep => senders::join(ports, senders::DEEP, &bodies.deep, &answers, crowd),
-            Kind::Wide => senders::join(ports, senders::WIDE, &bodies.wide, &answers, crowd),
-            Kind::Heads => heads::join(ports, &answers, crowd),
-            Kind::Resets => resets::join(ports, &answers, crowd),
+            Kind::Slow => slow::join(ports, &responses, crowd),
+            Kind::Bombs => senders::join(ports, senders::BOMBS, &bodies.bombs, &responses, crowd),
+            Kind::Deep => senders::join(ports, senders::DEEP, &bodies.deep, &responses, crowd),
+            Kind::Wide => senders::join(ports, senders::WIDE, &bodies.wide, &responses, crowd),
+            Kind::Heads => heads::join(ports, &responses, crowd),
+            Kind::Resets => resets::join(ports, &responses, crowd),
             Kind::Groups => {
-                groups::join(ports, options.groups_rate, next_group, &answers, crowd);
+                groups::join(ports, options.groups_rate, next_group, &responses, crowd);
             }
         }
     }

@@ -6,8 +6,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::answers::AnswersOf;
-use super::frames::{self, Heard, Listening};
+use super::frames::{self, FrameReader, ServerFrame};
+use super::responses::KindResponses;
 use crate::load::Ports;
 
 const CONNECTIONS: u32 = 8;
@@ -20,16 +20,16 @@ const FLOOD_EVERY: Duration = Duration::from_millis(20);
 const BACKOFF: Duration = Duration::from_millis(100);
 const LAST_STREAM: u32 = 1 << 30;
 
-pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
+pub(super) fn join(ports: Ports, responses: &KindResponses, crowd: &mut JoinSet<()>) {
     for number in 0..CONNECTIONS {
-        let answers = answers.clone();
+        let responses = responses.clone();
         // Both ports speak HTTP/2.
         let port = if number % 2 == 0 { ports.grpc } else { ports.http };
         crowd.spawn(async move {
             tokio::time::sleep(FLOOD_EVERY * number / CONNECTIONS).await;
             loop {
-                let ended = flood(port, &answers).await.unwrap_or_else(|_| "broken off".into());
-                answers.note(ended);
+                let ended = flood(port, &responses).await.unwrap_or_else(|_| "broken off".into());
+                responses.note(ended);
                 tokio::time::sleep(BACKOFF).await;
             }
         });
@@ -37,7 +37,7 @@ pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
 }
 
 /// Runs until the server ends the connection, and returns how it did so.
-async fn flood(port: u16, answers: &AnswersOf) -> anyhow::Result<String> {
+async fn flood(port: u16, responses: &KindResponses) -> anyhow::Result<String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.set_nodelay(true)?;
     let (mut from, mut to) = stream.into_split();
@@ -46,13 +46,13 @@ async fn flood(port: u16, answers: &AnswersOf) -> anyhow::Result<String> {
     let block = frames::export_block();
     let mut next = 1;
     let mut due = tokio::time::interval(FLOOD_EVERY);
-    let mut listening = Listening::default();
+    let mut reader = FrameReader::default();
     loop {
         tokio::select! {
-            heard = listening.next(&mut from) => match heard {
+            received = reader.next(&mut from) => match received {
                 None => return Ok("closed".into()),
-                Some(Heard::GoAway { code }) => return Ok(format!("GOAWAY {code}")),
-                Some(heard) => frames::reply(heard, &mut to).await?,
+                Some(ServerFrame::GoAway { code }) => return Ok(format!("GOAWAY {code}")),
+                Some(received) => frames::reply(received, &mut to).await?,
             },
             _ = due.tick(), if next < LAST_STREAM => {
                 for stream in (next..).step_by(2).take(STREAMS as usize) {
@@ -61,7 +61,7 @@ async fn flood(port: u16, answers: &AnswersOf) -> anyhow::Result<String> {
                 }
                 next += 2 * STREAMS;
                 to.write_all(&bytes).await?;
-                answers.add(SENT, STREAMS.into());
+                responses.add(SENT, STREAMS.into());
                 bytes.clear();
             }
         }

@@ -8,8 +8,8 @@ use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tributary_test_client::Protocol;
 
-use super::answers::AnswersOf;
 use super::bodies::Template;
+use super::responses::KindResponses;
 use crate::load::{Ports, Wire};
 
 #[derive(Clone, Copy, Debug)]
@@ -36,11 +36,11 @@ pub(super) fn join(
     ports: Ports,
     pace: Pace,
     bodies: &Arc<[Template]>,
-    answers: &AnswersOf,
+    responses: &KindResponses,
     crowd: &mut JoinSet<()>,
 ) {
     for number in 0..pace.senders {
-        crowd.spawn(send(ports, number, pace.every, bodies.clone(), answers.clone()));
+        crowd.spawn(send(ports, number, pace.every, bodies.clone(), responses.clone()));
     }
 }
 
@@ -49,7 +49,7 @@ async fn send(
     number: u64,
     every: Duration,
     bodies: Arc<[Template]>,
-    answers: AnswersOf,
+    responses: KindResponses,
 ) {
     let mut rng = StdRng::seed_from_u64(number);
     let wire = Wire::new(ports);
@@ -62,7 +62,7 @@ async fn send(
         let body = bodies[rng.gen_range(0..bodies.len())].to_send(rng.r#gen());
         let by_grpc = !body.is_json && rng.gen_bool(0.5);
         let protocol = if by_grpc { Protocol::Grpc } else { Protocol::Http };
-        if answers.export(wire.channel(protocol), &body).await.is_none() {
+        if responses.export(wire.channel(protocol), &body).await.is_none() {
             tokio::time::sleep(BACKOFF).await;
         }
     }

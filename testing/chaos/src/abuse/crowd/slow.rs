@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::answers::AnswersOf;
-use super::frames::{self, Heard};
+use super::frames::{self, ServerFrame};
+use super::responses::KindResponses;
 use crate::load::Ports;
 
 pub(super) const CONNECTIONS: u64 = 2000;
@@ -31,27 +31,27 @@ enum Manner {
     Body,
 }
 
-pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
+pub(super) fn join(ports: Ports, responses: &KindResponses, crowd: &mut JoinSet<()>) {
     for number in 0..CONNECTIONS {
         let manner = match number % 4 {
             0 | 1 => Manner::Call,
             2 => Manner::Head,
             _ => Manner::Body,
         };
-        let answers = answers.clone();
+        let responses = responses.clone();
         let mut rng = StdRng::seed_from_u64(number);
         crowd.spawn(async move {
             sleep(ARRIVAL.mul_f64(rng.r#gen())).await;
             loop {
-                answers.note(format!("{manner:?}s begun"));
+                responses.note(format!("{manner:?}s begun"));
                 let ended = match manner {
-                    Manner::Call => drip_call(ports.grpc, &answers, &mut rng).await,
+                    Manner::Call => drip_call(ports.grpc, &responses, &mut rng).await,
                     Manner::Head | Manner::Body => {
-                        drip_http1(manner, ports.http, &answers, &mut rng).await
+                        drip_http1(manner, ports.http, &responses, &mut rng).await
                     }
                 };
                 let ended = ended.unwrap_or_else(|_| "broken off".into());
-                answers.note(format!("{manner:?}: {ended}"));
+                responses.note(format!("{manner:?}: {ended}"));
                 sleep(next_drop(&mut rng)).await;
             }
         });
@@ -62,9 +62,13 @@ fn next_drop(rng: &mut StdRng) -> Duration {
     Duration::from_secs_f64(rng.gen_range(DROP_EVERY))
 }
 
-async fn drip_call(port: u16, answers: &AnswersOf, rng: &mut StdRng) -> anyhow::Result<String> {
+async fn drip_call(
+    port: u16,
+    responses: &KindResponses,
+    rng: &mut StdRng,
+) -> anyhow::Result<String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let _open = answers.open();
+    let _open = responses.open();
     let (mut from, mut to) = stream.into_split();
     let mut bytes = frames::PREFACE.to_vec();
     frames::settings(&mut bytes);
@@ -73,15 +77,15 @@ async fn drip_call(port: u16, answers: &AnswersOf, rng: &mut StdRng) -> anyhow::
     frames::data(STREAM, &[0, a, b, c, d], &mut bytes);
     to.write_all(&bytes).await?;
     let mut due = Instant::now() + next_drop(rng);
-    let mut listening = frames::Listening::default();
+    let mut reader = frames::FrameReader::default();
     loop {
         tokio::select! {
-            heard = listening.next(&mut from) => match heard {
+            received = reader.next(&mut from) => match received {
                 None => return Ok("closed".into()),
-                Some(Heard::GoAway { code }) => return Ok(format!("GOAWAY {code}")),
-                Some(Heard::Reset { code }) => return Ok(format!("reset {code}")),
-                Some(Heard::Answer) => return Ok("answered".into()),
-                Some(heard) => frames::reply(heard, &mut to).await?,
+                Some(ServerFrame::GoAway { code }) => return Ok(format!("GOAWAY {code}")),
+                Some(ServerFrame::Reset { code }) => return Ok(format!("reset {code}")),
+                Some(ServerFrame::Answer) => return Ok("answered".into()),
+                Some(received) => frames::reply(received, &mut to).await?,
             },
             () = sleep_until(due) => {
                 bytes.clear();
@@ -96,26 +100,26 @@ async fn drip_call(port: u16, answers: &AnswersOf, rng: &mut StdRng) -> anyhow::
 async fn drip_http1(
     manner: Manner,
     port: u16,
-    answers: &AnswersOf,
+    responses: &KindResponses,
     rng: &mut StdRng,
 ) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let _open = answers.open();
+    let _open = responses.open();
     let mut head = String::from("POST /v1/traces HTTP/1.1\r\nhost: localhost\r\n");
     if manner == Manner::Body {
         head += "content-type: application/x-protobuf\r\n";
         head += &format!("content-length: {ANNOUNCED}\r\n\r\n");
     }
     stream.write_all(head.as_bytes()).await?;
-    let mut answer = [0; 512];
+    let mut response = [0; 512];
     let mut due = Instant::now() + next_drop(rng);
     loop {
         tokio::select! {
-            read = stream.read(&mut answer) => {
+            read = stream.read(&mut response) => {
                 return Ok(match read? {
                     0 => "closed".into(),
                     read => {
-                        let text = String::from_utf8_lossy(&answer[..read]).into_owned();
+                        let text = String::from_utf8_lossy(&response[..read]).into_owned();
                         let status = text.split(' ').nth(1).unwrap_or("without a status");
                         format!("HTTP {status}")
                     }

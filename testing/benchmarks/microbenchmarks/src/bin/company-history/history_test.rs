@@ -45,7 +45,7 @@ fn deltas_and_exemplars_are_those_of_the_walker() {
 
     let layouts = deltas.tenants.values().flat_map(|tenant| tenant.layouts.values());
     let groups = layouts.flat_map(|layout| layout.groups.values());
-    let families = BTreeSet::from_iter(groups.map(|content| &content.group.family));
+    let families: BTreeSet<_> = groups.map(|content| &content.group.family).collect();
     assert_eq!(families.len(), 6, "{families:?}");
 }
 
@@ -117,11 +117,11 @@ fn walk(traffic: &Traffic, region: u32, exemplars: &mut ExemplarsByGroup) -> Del
         let body = request(&COMPANY, spans);
         let walked = walker.walk(&body, &tenant, now_ns).unwrap();
         windows.merge(&config.layout, &walked.partial);
-        let of_tenant = exemplars.entry(tenant.clone()).or_default();
+        let by_group = exemplars.entry(tenant.clone()).or_default();
         for (cell, exemplar) in walked.partial.cells.iter().zip(&walked.exemplars) {
             if exemplar.duration_ns > 0 {
                 let owner = exemplar_owner(groups.read().get(cell.slot).encoded);
-                of_tenant.entry(owner.id(&tenant)).or_default().add(*exemplar);
+                by_group.entry(owner.id(&tenant)).or_default().add(*exemplar);
             }
         }
     }
@@ -136,13 +136,13 @@ fn exemplar_owner(encoded: &[u8]) -> Group {
 }
 
 fn merged(batches: &Batches) -> DeltaSet {
-    let mut all = DeltaSet::default();
-    for (shard, of_shard) in batches {
-        for batch in of_shard {
+    let mut merged = DeltaSet::default();
+    for (shard, shard_batches) in batches {
+        for batch in shard_batches {
             let content = DeltaSet::decode(batch).unwrap();
             assert_eq!(content.shards(SHARDS), BTreeSet::from([*shard]));
-            all.merge(content);
+            merged.merge(content);
         }
     }
-    all
+    merged
 }

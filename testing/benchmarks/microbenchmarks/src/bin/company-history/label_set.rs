@@ -11,9 +11,9 @@ use tributary_traffic::company::{
 /// A group by its numbers, which are quicker to look up than its texts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum LabelSet {
-    Spans { operation: u32, of: Shared },
-    Instances { pod: u32, of: Shared },
-    Dependencies { operation: u32, peer: Peer, of: Shared },
+    Spans { operation: u32, shared: Shared },
+    Instances { pod: u32, shared: Shared },
+    Dependencies { operation: u32, peer: Peer, shared: Shared },
     Inbound { service: u32, region: u32 },
 }
 
@@ -28,19 +28,19 @@ pub(crate) struct Shared {
 }
 
 impl LabelSet {
-    pub(crate) fn all_of(company: &Company, span: &Span) -> impl Iterator<Item = LabelSet> {
+    pub(crate) fn for_span(company: &Company, span: &Span) -> impl Iterator<Item = LabelSet> {
         let Instance { service, version, pod } = span.instance;
         let operation = span.operation;
         let is_client = span.role != Role::Server;
         let region = company.region(span.instance);
-        let of = Shared { service, version, region, is_client, has_failed: span.has_failed };
-        let of_call = match span.role {
-            Role::Client(peer) => Some(LabelSet::Dependencies { operation, peer, of }),
+        let shared = Shared { service, version, region, is_client, has_failed: span.has_failed };
+        let call = match span.role {
+            Role::Client(peer) => Some(LabelSet::Dependencies { operation, peer, shared }),
             Role::Server => span.parent_id.map(|_| LabelSet::Inbound { service, region }),
         };
-        [LabelSet::Spans { operation, of }, LabelSet::Instances { pod, of }]
+        [LabelSet::Spans { operation, shared }, LabelSet::Instances { pod, shared }]
             .into_iter()
-            .chain(of_call)
+            .chain(call)
     }
 
     /// The label set in which the same span would have counted some days earlier, when all services
@@ -49,20 +49,20 @@ impl LabelSet {
         if let LabelSet::Dependencies { peer: Peer::Pod(pod), .. } = &mut self {
             pod.version = earlier_version(pod.version, days);
         }
-        if let LabelSet::Spans { of, .. }
-        | LabelSet::Instances { of, .. }
-        | LabelSet::Dependencies { of, .. } = &mut self
+        if let LabelSet::Spans { shared, .. }
+        | LabelSet::Instances { shared, .. }
+        | LabelSet::Dependencies { shared, .. } = &mut self
         {
-            of.version = earlier_version(of.version, days);
+            shared.version = earlier_version(shared.version, days);
         }
         self
     }
 
     pub(crate) fn group(self, company: &Company) -> Group {
         let region = match self {
-            LabelSet::Spans { of, .. }
-            | LabelSet::Instances { of, .. }
-            | LabelSet::Dependencies { of, .. } => of.region,
+            LabelSet::Spans { shared, .. }
+            | LabelSet::Instances { shared, .. }
+            | LabelSet::Dependencies { shared, .. } => shared.region,
             LabelSet::Inbound { region, .. } => region,
         };
         let mut group = self.without_region(company);
@@ -74,22 +74,23 @@ impl LabelSet {
 
     fn without_region(self, company: &Company) -> Group {
         match self {
-            LabelSet::Spans { operation, of } => Group {
+            LabelSet::Spans { operation, shared } => Group {
                 span_name: operation_name(operation),
-                ..of.group(Family::Spans, &[(NESTED, of.nested())])
+                ..shared.group(Family::Spans, &[(NESTED, shared.nested())])
             },
-            LabelSet::Instances { pod, of } => {
-                let name = Instance { service: of.service, version: of.version, pod }.name();
-                of.group(Family::Instances, &[(NESTED, of.nested()), (INSTANCE, &name)])
+            LabelSet::Instances { pod, shared } => {
+                let name =
+                    Instance { service: shared.service, version: shared.version, pod }.name();
+                shared.group(Family::Instances, &[(NESTED, shared.nested()), (INSTANCE, &name)])
             }
-            LabelSet::Dependencies { operation, peer, of } => {
+            LabelSet::Dependencies { operation, peer, shared } => {
                 let (kind, name) = match peer {
                     Peer::Service(callee) => (PeerKind::Service, service_name(callee)),
                     Peer::Pod(pod) => (PeerKind::Host, format!("{}:{PORT}", company.address(pod))),
                 };
                 Group {
                     span_name: operation_name(operation),
-                    ..of.group(Family::Dependencies, &[(PEER, &name), (PEER_KIND, kind.name())])
+                    ..shared.group(Family::Dependencies, &[(PEER, &name), (PEER_KIND, kind.name())])
                 }
             }
             LabelSet::Inbound { service, .. } => Group {

@@ -83,7 +83,8 @@ async fn write(store: &StoreHandle, company: Company, history: History) -> anyho
             }
         }
     });
-    // An earlier run has closed its producer, and began at another time.
+    // The start time is a new boot id: an earlier invocation began at another time, and has closed
+    // its producer.
     let mut sender = BatchSender::new(store, history.from.into());
     while let Some(part) = parts.recv().await {
         let end_ms = i64::from(part.end_s) * 1000;

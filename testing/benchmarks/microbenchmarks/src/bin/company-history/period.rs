@@ -67,7 +67,8 @@ impl Period {
     ) -> Self {
         let company = traffic.company;
         let layout = Layout::default();
-        let mut services = Vec::from_iter((0..company.services).map(|_| ServiceCounts::default()));
+        let mut services: Vec<_> =
+            (0..company.services).map(|_| ServiceCounts::default()).collect();
         let batch_s = MAX_PENDING / company.spans_per_second;
         for start in seconds.clone().step_by(batch_s as usize) {
             for second in start..seconds.end.min(start + batch_s) {
@@ -115,7 +116,7 @@ impl Period {
                 writer
             });
             writer.begin_definition(&definition);
-            counted.windows.for_each(has_histogram, |end_s, delta| {
+            counted.windows.visit(has_histogram, |end_s, delta| {
                 let end_s = end_s - shift_s;
                 if end_s > selection.after_s {
                     writer.add_window(WindowEnd(i64::from(end_s) * 1000), delta);
@@ -130,10 +131,13 @@ impl Period {
         let mut by_shard = BTreeMap::<u16, ExemplarsByGroup>::new();
         for counted in self.groups().filter(|counted| !counted.exemplars.is_empty()) {
             let id = counted.group(&self.company, 0).id(&self.tenant);
-            let of_shard = by_shard.entry(id.shard(shards)).or_default();
-            of_shard.entry(self.tenant.clone()).or_default().insert(id, counted.exemplars.clone());
+            let by_tenant = by_shard.entry(id.shard(shards)).or_default();
+            by_tenant.entry(self.tenant.clone()).or_default().insert(id, counted.exemplars.clone());
         }
-        by_shard.into_iter().map(|(shard, all)| (shard, encode_exemplars(&all))).collect()
+        by_shard
+            .into_iter()
+            .map(|(shard, exemplars)| (shard, encode_exemplars(&exemplars)))
+            .collect()
     }
 
     fn groups(&self) -> impl Iterator<Item = &CountedGroup> {
@@ -143,7 +147,7 @@ impl Period {
 
 impl ServiceCounts {
     fn add(&mut self, company: &Company, span: &Span, seen: Observation, with_exemplars: bool) {
-        for label_set in LabelSet::all_of(company, span) {
+        for label_set in LabelSet::for_span(company, span) {
             let (own, aggregate) = self.indexes(company, label_set);
             self.groups[own].windows.add(seen);
             if let Some(aggregate) = aggregate {

@@ -45,7 +45,7 @@ impl Windows {
     }
 
     /// Passes the end and the delta of each window to `take`.
-    pub(crate) fn for_each(&self, has_histogram: bool, mut take: impl FnMut(u32, &Delta)) {
+    pub(crate) fn visit(&self, has_histogram: bool, mut take: impl FnMut(u32, &Delta)) {
         let mut delta = Delta::default();
         for (index, window) in self.windows.iter().enumerate() {
             let next = self.windows.get(index + 1);

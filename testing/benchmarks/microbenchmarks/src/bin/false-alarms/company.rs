@@ -101,9 +101,11 @@ impl Company {
             (PeerKind::Model, models.clone(), MODEL),
         ];
         let mut company = Company { components: Vec::new(), targets: Vec::new(), services };
-        for (kind, indices, usual) in kinds {
-            let node = |index| Node { name: format!("{}-{index}", kind.name()), kind };
-            company.components.extend(indices.map(|index| Component::new(node(index), usual, rng)));
+        for (kind, indices, (median_ms, failure_share)) in kinds {
+            for index in indices {
+                let node = Node { name: format!("{}-{index}", kind.name()), kind };
+                company.components.push(Component::new(node, median_ms, failure_share, rng));
+            }
         }
         let names = company.components[..services].iter().map(|service| service.node.name.clone());
         company.targets.extend(names.map(Target::Service));
@@ -112,14 +114,14 @@ impl Company {
             let cut_off = (-ZIPF_CUT_OFF * rank / services as f64).exp();
             TOP_REQUESTS_A_SECOND * cut_off / rank.powf(ZIPF_EXPONENT)
         };
-        let mut rates = Vec::from_iter((1..=services).map(|rank| zipf(rank as f64)));
+        let mut rates: Vec<_> = (1..=services).map(|rank| zipf(rank as f64)).collect();
         rates.sort_by_cached_key(|_| rng.next_u64());
         let shared = services - services.div_ceil(50)..services;
         for (service, rate) in rates.iter().enumerate() {
             let above = service - service % (services / LEVELS);
             let (least, most) = SERVICE_CALLS_A_REQUEST;
             let fits = |caller: &usize| (least..most).contains(&(rate / rates[*caller]));
-            let callers = Vec::from_iter((0..above).filter(fits));
+            let callers: Vec<_> = (0..above).filter(fits).collect();
             if callers.is_empty() {
                 company.components[service].outside_rate = *rate;
             } else {
@@ -186,7 +188,7 @@ impl Company {
 }
 
 impl Component {
-    fn new(node: Node, (median_ms, failure_share): (Between, Between), rng: &mut Rng) -> Self {
+    fn new(node: Node, median_ms: Between, failure_share: Between, rng: &mut Rng) -> Self {
         let is_bimodal = node.kind != PeerKind::Model && rng.unit() < BIMODAL_SHARE;
         let pattern = match rng.below(100) {
             0..50 => Pattern::Wave,

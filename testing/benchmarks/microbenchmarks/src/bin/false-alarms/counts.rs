@@ -99,7 +99,7 @@ impl Aggregates for Counts<'_> {
         let range = |step: usize| {
             self.steps_of(query.start_ms + step as i64 * query.step_ms, query.range_ms)
         };
-        let ranges = Vec::from_iter((0..query.steps).map(range));
+        let ranges: Vec<_> = (0..query.steps).map(range).collect();
         let is_wanted = |target: &Target| match (query.targets, target) {
             (Targets::One(wanted), _) => wanted == target,
             (Targets::Lasting, Target::Calls { callee, .. }) => callee.kind != PeerKind::Service,
@@ -109,11 +109,14 @@ impl Aggregates for Counts<'_> {
         let mut steps = Vec::new();
         for (region, (name, _, _)) in REGIONS.into_iter().enumerate() {
             let slice = Slice { environment: Some("production".into()), region: Some(name.into()) };
-            for (index, target) in targets.iter().enumerate().filter(|(_, it)| is_wanted(it)) {
+            for (index, target) in
+                targets.iter().enumerate().filter(|(_, target)| is_wanted(target))
+            {
                 let row = region * targets.len() + index;
-                let all = ranges.iter().map(|range| self.totals(row, range.clone())).enumerate();
+                let by_step =
+                    ranges.iter().map(|range| self.totals(row, range.clone())).enumerate();
                 steps.clear();
-                steps.extend(all.filter(|(_, totals)| totals.requests > 0.0));
+                steps.extend(by_step.filter(|(_, totals)| totals.requests > 0.0));
                 if !steps.is_empty() {
                     visit(Row { slice: &slice, target, steps: &steps });
                 }
@@ -124,11 +127,13 @@ impl Aggregates for Counts<'_> {
 
     async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
         let firsts = (0..REGIONS.len()).map(|region| region * self.company.targets.len());
-        let rows = Vec::from_iter(firsts.flat_map(|first| first..first + self.company.services));
-        let of_step = |start_ms: i64| -> f64 {
-            let steps = self.steps_of(start_ms, step_ms);
-            rows.iter().map(|row| self.totals(*row, steps.clone()).requests).sum()
-        };
-        Ok((period.start_ms..period.end_ms).step_by(step_ms as usize).map(of_step).collect())
+        let rows: Vec<_> = firsts.flat_map(|first| first..first + self.company.services).collect();
+        Ok((period.start_ms..period.end_ms)
+            .step_by(step_ms as usize)
+            .map(|start_ms: i64| -> f64 {
+                let steps = self.steps_of(start_ms, step_ms);
+                rows.iter().map(|row| self.totals(*row, steps.clone()).requests).sum()
+            })
+            .collect())
     }
 }

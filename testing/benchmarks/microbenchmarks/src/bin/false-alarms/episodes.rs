@@ -108,7 +108,7 @@ pub(crate) fn faults(
                 .map(|(_, share, at)| share * pattern.activity(start + at * HOUR))
                 .sum(),
         });
-        let busy = Vec::from_iter((0..rates.len()).filter(|index| rates[*index] >= 1.0));
+        let busy: Vec<_> = (0..rates.len()).filter(|index| rates[*index] >= 1.0).collect();
         ensure!(!busy.is_empty(), "no node has a request a second: use more services");
         let component = busy[rng.below(busy.len())];
         let steps = start..start + FAULT_STEPS;
@@ -163,7 +163,7 @@ fn add_deployments(own: &Component, days: i64, rng: &mut Rng, add: Add<'_>) {
 fn add_noise(own: &Component, days: i64, rng: &mut Rng, add: Add<'_>) {
     let starts = |a_day: Between, rng: &mut Rng| {
         let mean = draw(a_day, rng) * days as f64;
-        Vec::from_iter((0..rng.poisson(mean)).map(|_| rng.below((days * DAY) as usize) as i64))
+        (0..rng.poisson(mean)).map(|_| rng.below((days * DAY) as usize) as i64).collect::<Vec<_>>()
     };
     for (region, (_, share, _)) in REGIONS.iter().enumerate() {
         for start in starts(CLUMPS_A_DAY, rng) {

@@ -57,8 +57,11 @@ async fn main() -> anyhow::Result<ExitCode> {
     let mut episodes = episodes::healthy(&company, days, &mut rng);
     let faults = episodes::faults(&company, days, faults.into(), &mut rng)?;
     episodes.extend_from_slice(&faults);
-    let region = |(index, seed)| Region::new(&company, &episodes, index, seed);
-    let mut regions = Vec::from_iter(seeds.into_iter().enumerate().map(region));
+    let mut regions: Vec<_> = seeds
+        .into_iter()
+        .enumerate()
+        .map(|(index, seed)| Region::new(&company, &episodes, index, seed))
+        .collect();
 
     let incidents = watch(&company, &mut regions, days).await?;
     let report =
@@ -96,7 +99,7 @@ async fn watch(
     if estimated > 0 {
         println!("{estimated} reads of old steps were estimated from sums over five minutes.\n");
     }
-    let mut incidents = Vec::from_iter(incidents.into_values());
+    let mut incidents: Vec<_> = incidents.into_values().collect();
     incidents.sort_by_key(|incident| incident.found_at);
     Ok(incidents)
 }

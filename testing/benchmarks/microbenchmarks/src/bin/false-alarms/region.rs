@@ -74,7 +74,7 @@ impl<'a> Region<'a> {
         let mut rng = Rng::scattered(seed);
         let normals = (0..NORMALS / 2).map(|_| rng.normal()).flat_map(|x| [x, -x]).collect();
         let is_here = |episode: &&Episode| episode.region.is_none_or(|region| region == index);
-        let mut coming = Vec::from_iter(episodes.iter().filter(is_here));
+        let mut coming: Vec<_> = episodes.iter().filter(is_here).collect();
         coming.sort_by_key(|episode| Reverse(episode.steps.start));
         let states = vec![State::default(); company.components.len()];
         let sums = vec![[0.0; 6]; company.targets.len()];

@@ -17,27 +17,28 @@ pub(crate) struct Report<'a> {
     pub(crate) company: &'a Company,
     pub(crate) episodes: &'a [Episode],
     pub(crate) faults: &'a [Episode],
-    /// They are in the order in which they were found, and include those that were withdrawn.
+    /// All incidents in the order in which they were found, including those that were withdrawn.
     pub(crate) incidents: &'a [Incident],
 }
 
 impl Report<'_> {
-    /// Returns whether the requirement holds.
+    /// Prints the false alarms, and returns whether there are few enough.
     pub(crate) fn print_false_alarms(&self, days: i64, is_verbose: bool) -> bool {
-        let is_false = |it: &&Incident| !self.faults.iter().any(|fault| self.is_due_to(it, fault));
-        let alarms = Vec::from_iter(self.incidents.iter().filter(is_false));
+        let is_false =
+            |incident: &&Incident| !self.faults.iter().any(|fault| self.is_due_to(incident, fault));
+        let alarms: Vec<_> = self.incidents.iter().filter(is_false).collect();
         let day_of = |incident: &Incident| (step(incident.found_at) - 1) / DAY;
         println!("| day | false alarms |\n|---|---|");
         for day in 0..days {
             println!(
                 "| {} | {} |",
                 date(day),
-                alarms.iter().filter(|it| day_of(it) == day).count()
+                alarms.iter().filter(|incident| day_of(incident) == day).count()
             );
         }
         println!("\n| since, UTC | minutes | state | text | impact | generator |");
         println!("|---|---|---|---|---|---|");
-        for incident in alarms.iter().filter(|it| is_verbose || day_of(it) >= 7) {
+        for incident in alarms.iter().filter(|incident| is_verbose || day_of(incident) >= 7) {
             let Incident { since, until, state, text, impact, .. } = incident;
             let minutes = (until.map_or(days * DAY, step) - step(*since)) as f64 / MINUTE as f64;
             let hint = self.hint(incident);
@@ -46,7 +47,8 @@ impl Report<'_> {
                 time(step(*since))
             );
         }
-        let mean = alarms.iter().filter(|it| day_of(it) >= 7).count() as f64 / (days - 7) as f64;
+        let mean = alarms.iter().filter(|incident| day_of(incident) >= 7).count() as f64
+            / (days - 7) as f64;
         println!("\n{mean:.2} false alarms a day after the first week.");
         verdict(&format!("At most {MAX_FALSE_ALARMS_A_DAY}"), mean <= MAX_FALSE_ALARMS_A_DAY)
     }
@@ -61,11 +63,12 @@ impl Report<'_> {
         for fault in self.faults {
             let name = self.company.name(fault.component);
             let median_ms = self.company.components[fault.component].median_ms;
-            let mut due = self.incidents.iter().filter(|it| self.is_due_to(it, fault));
-            let roots = Vec::from_iter(due.clone().map(|it| it.root.as_str())).join(", ");
+            let mut due = self.incidents.iter().filter(|incident| self.is_due_to(incident, fault));
+            let roots =
+                due.clone().map(|incident| incident.root.as_str()).collect::<Vec<_>>().join(", ");
             let start = time(fault.steps.start);
             print!("| {start} | {name}: {} | {median_ms:.1} | {roots} ", fault.name);
-            if let Some(incident) = due.find(|it| it.root == name) {
+            if let Some(incident) = due.find(|incident| incident.root == name) {
                 let seconds = |ms: i64| (ms - START_MS - fault.steps.start * STEP_MS) / 1000;
                 println!("| {} | {} |", seconds(incident.found_at), seconds(incident.since));
                 found += 1;
@@ -101,7 +104,7 @@ impl Report<'_> {
                 hints.insert(format!("{}: {name} at {node} in {region}", time(steps.start)));
             }
         }
-        Vec::from_iter(hints).join("; ")
+        hints.into_iter().collect::<Vec<_>>().join("; ")
     }
 }
 
@@ -120,6 +123,11 @@ fn date(day: i64) -> String {
 }
 
 fn time(step: i64) -> String {
-    let of_day = step.rem_euclid(DAY);
-    format!("{} {:02}:{:02}", date(step.div_euclid(DAY)), of_day / HOUR, of_day % HOUR / MINUTE)
+    let step_in_day = step.rem_euclid(DAY);
+    format!(
+        "{} {:02}:{:02}",
+        date(step.div_euclid(DAY)),
+        step_in_day / HOUR,
+        step_in_day % HOUR / MINUTE
+    )
 }

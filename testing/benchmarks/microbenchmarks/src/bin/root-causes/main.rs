@@ -30,8 +30,8 @@ struct Arguments {
 
 /// The incidents of one scenario. Each has its latest state, and the root that it was found with.
 struct Outcome {
-    /// The largest impact comes first, as in the overview.
-    of_fault: Vec<(Incident, String)>,
+    /// The incidents that belong to the fault. The largest impact comes first, as in the overview.
+    during_fault: Vec<(Incident, String)>,
     false_alarms: Vec<(Incident, String)>,
 }
 
@@ -45,16 +45,16 @@ async fn main() -> anyhow::Result<ExitCode> {
     println!("|---|---|---|---|---|---|");
     for scenario in &scenarios {
         let Scenario { name, kind, root, plain_root, .. } = scenario;
-        let Outcome { of_fault, false_alarms } = watch(scenario).await?;
-        let earliest = of_fault.iter().min_by_key(|(incident, _)| incident.found_at);
+        let Outcome { during_fault, false_alarms } = watch(scenario).await?;
+        let earliest = during_fault.iter().min_by_key(|(incident, _)| incident.found_at);
         let delay_s = earliest.map(|(incident, _)| seconds(incident.found_at) - scenario.start_s);
-        let is_right = of_fault.first().is_some_and(|(incident, _)| incident.root == *root);
+        let is_right = during_fault.first().is_some_and(|(incident, _)| incident.root == *root);
         for (what, count) in [
             (RIGHT, is_right.into()),
             (RIGHT_AT_ONCE, earliest.is_some_and(|(_, first)| first == root).into()),
             (PLAIN, (plain_root == root).into()),
-            ("the fault is missed", of_fault.is_empty().into()),
-            ("the fault has several incidents", (of_fault.len() > 1).into()),
+            ("the fault is missed", during_fault.is_empty().into()),
+            ("the fault has several incidents", (during_fault.len() > 1).into()),
             ("incidents outside the fault", false_alarms.len()),
         ] {
             *counts.entry(what).or_default() += count;
@@ -62,16 +62,21 @@ async fn main() -> anyhow::Result<ExitCode> {
         delays_s.extend(delay_s);
         let marked =
             |named: &str| if named == root { named.into() } else { format!("**{named}**") };
-        let roots = Vec::from_iter(of_fault.iter().map(|(incident, _)| marked(&incident.root)));
+        let roots: Vec<_> =
+            during_fault.iter().map(|(incident, _)| marked(&incident.root)).collect();
         let delay = delay_s.map_or("**missed**".into(), |seconds| format!("{seconds:.0}"));
         let plain = marked(plain_root);
         println!("| {name} | {kind} | {root} | {} | {delay} | {plain} |", roots.join(", "));
-        for (incident, _) in of_fault.iter().chain(&false_alarms).filter(|_| verbose) {
-            println!("| | | | {} | {} | |", incident.text, seconds(incident.found_at));
+        if verbose {
+            for (incident, _) in during_fault.iter().chain(&false_alarms) {
+                println!("| | | | {} | {} | |", incident.text, seconds(incident.found_at));
+            }
         }
     }
     println!("\n| of {} faults | |\n|---|---|", scenarios.len());
-    counts.iter().for_each(|(what, count)| println!("| {what} | {count} |"));
+    for (what, count) in &counts {
+        println!("| {what} | {count} |");
+    }
     delays_s.sort_by(f64::total_cmp);
     let median_s = delays_s.get(delays_s.len() / 2).unwrap_or(&f64::NAN);
     println!("| median time to detection, s | {median_s:.0} |\n");
@@ -103,12 +108,12 @@ async fn watch(scenario: &Scenario) -> anyhow::Result<Outcome> {
         }
     }
     let during = scenario.start_s..=scenario.end_s + GRACE_SECONDS;
-    let (mut of_fault, false_alarms): (Vec<_>, Vec<_>) = incidents
+    let (mut during_fault, false_alarms): (Vec<_>, Vec<_>) = incidents
         .into_values()
         .partition(|(incident, _)| during.contains(&seconds(incident.found_at)));
-    of_fault.retain(|(incident, _)| incident.state != IncidentState::Withdrawn);
-    of_fault.sort_by(|(a, _), (b, _)| b.impact.weight().total_cmp(&a.impact.weight()));
-    Ok(Outcome { of_fault, false_alarms })
+    during_fault.retain(|(incident, _)| incident.state != IncidentState::Withdrawn);
+    during_fault.sort_by(|(a, _), (b, _)| b.impact.weight().total_cmp(&a.impact.weight()));
+    Ok(Outcome { during_fault, false_alarms })
 }
 
 /// The seconds since the start of the scenario.

@@ -25,7 +25,8 @@ pub(crate) struct Scenario {
     pub(crate) root: String,
     /// The answer of the plain rule, which needs the spans.
     pub(crate) plain_root: String,
-    /// These three count from the start of the scenario.
+    /// The start of the fault. Like `end_s` and `length_s`, it counts from the start of the
+    /// scenario.
     pub(crate) start_s: f64,
     pub(crate) end_s: f64,
     pub(crate) length_s: i64,
@@ -102,9 +103,9 @@ impl Aggregates for Scenario {
                 continue;
             }
             let start_ms = |step: usize| query.start_ms + step as i64 * query.step_ms;
-            let all =
+            let by_step =
                 (0..query.steps).map(|at| (at, recorded.totals(start_ms(at), query.range_ms)));
-            let steps = Vec::from_iter(all.filter(|(_, totals)| totals.requests > 0.0));
+            let steps: Vec<_> = by_step.filter(|(_, totals)| totals.requests > 0.0).collect();
             if !steps.is_empty() {
                 visit(Row { slice: &slice, target: &target, steps: &steps });
             }
@@ -114,9 +115,11 @@ impl Aggregates for Scenario {
 
     async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
         let services = self.targets.iter().filter(|recorded| recorded.callee.is_none());
-        let of_step = |start_ms| {
-            services.clone().map(|service| service.totals(start_ms, step_ms).requests).sum()
-        };
-        Ok((period.start_ms..period.end_ms).step_by(step_ms as usize).map(of_step).collect())
+        Ok((period.start_ms..period.end_ms)
+            .step_by(step_ms as usize)
+            .map(|start_ms| {
+                services.clone().map(|service| service.totals(start_ms, step_ms).requests).sum()
+            })
+            .collect())
     }
 }

@@ -56,11 +56,11 @@ fn add(content: &mut DeltaSet, groups: &Groups, window: Window) {
     for ((id, group), delta) in groups.all.iter().zip(window.deltas) {
         if delta.count > 0 {
             let layout = content.tenant(&groups.tenant).layout(groups.layout.id(), &groups.layout);
-            let of_group = layout.groups.entry(*id).or_insert_with(|| GroupContent {
+            let group_content = layout.groups.entry(*id).or_insert_with(|| GroupContent {
                 group: group.clone(),
                 windows: Default::default(),
             });
-            of_group.windows.insert(end, weighed(delta));
+            group_content.windows.insert(end, weighed(delta));
         }
     }
 }

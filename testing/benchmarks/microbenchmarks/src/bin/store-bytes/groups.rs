@@ -13,7 +13,7 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn of(shape: &Shape) -> anyhow::Result<Self> {
+    pub(crate) fn from_shape(shape: &Shape) -> anyhow::Result<Self> {
         let layout = Layout::new(WINDOW_MS as u32, Layout::default().bounds_ns().into())
             .context("a legal layout")?;
         let tenant = Tenant::default();

@@ -1,6 +1,6 @@
 //! Measures the disk space of span metrics. It feeds them in time order, one batch for each shard
 //! and flush, into RocksDB in a folder of its own. Then every value is read back, and any
-//! difference fails the run.
+//! difference fails the benchmark.
 //!
 //! `make bench NAME=store-bytes ARGS=--help` lists the options.
 
@@ -75,7 +75,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report> {
-    let groups = Groups::of(&arguments.shape)?;
+    let groups = Groups::from_shape(&arguments.shape)?;
     let store = Running::open(folder, Options::default()).await?;
     let (load, feeding) =
         feeding::feed(&store.handle, &groups, &arguments.shape, arguments.flush_windows).await?;
@@ -92,9 +92,11 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report>
     let bounds_ns = Some(groups.layout.bounds_ns().into());
     let buckets = Projection { bounds_ns, ..counts.clone() };
     let sums = Projection { sums: true, ..counts.clone() };
-    for depth in [("counts", &counts), ("buckets", &buckets), ("sums", &sums)] {
+    for (columns, projection) in [("counts", &counts), ("buckets", &buckets), ("sums", &sums)] {
         let store = Running::open(folder, Options::default()).await?;
-        scanned.push(reading::scan(&store.handle, &groups, &arguments.shape, depth).await?);
+        scanned.push(
+            reading::scan(&store.handle, &groups, &arguments.shape, columns, projection).await?,
+        );
         store.stop(folder).await?;
     }
     let flush_windows = arguments.flush_windows;

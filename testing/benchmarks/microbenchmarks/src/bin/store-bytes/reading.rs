@@ -32,12 +32,13 @@ pub(crate) async fn scan(
     store: &StoreHandle,
     groups: &Groups,
     shape: &Shape,
-    (columns, depth): (&str, &Projection),
+    columns: &str,
+    projection: &Projection,
 ) -> anyhow::Result<Scanned> {
     let views = store.views();
-    let mut of_shards = vec![Vec::new(); views.len()];
+    let mut ids_by_shard = vec![Vec::new(); views.len()];
     for (id, _) in &groups.all {
-        of_shards[usize::from(id.shard(store.shards()))].push(*id);
+        ids_by_shard[usize::from(id.shard(store.shards()))].push(*id);
     }
     let range = (shape.start_ms(), shape.end_ms());
     let windows = (range.1 - range.0) / i64::from(groups.layout.window_ms());
@@ -47,11 +48,11 @@ pub(crate) async fn scan(
     for _ in 0..ROUNDS {
         let before = cpu::process_seconds()?;
         let mut pairs = 0;
-        for (view, ids) in views.iter().zip(&of_shards) {
+        for (view, ids) in views.iter().zip(&ids_by_shard) {
             for ids in ids.chunks(at_once) {
-                let found = view.group_histories(&groups.tenant, ids, range, depth).await?;
+                let found = view.group_histories(&groups.tenant, ids, range, projection).await?;
                 let layouts = found.iter().flat_map(|history| history.layouts.values());
-                pairs += layouts.map(|of_layout| of_layout.windows.len()).sum::<usize>();
+                pairs += layouts.map(|layout| layout.windows.len()).sum::<usize>();
             }
         }
         // The kernel counts CPU time in hundredths of a second.
@@ -93,12 +94,13 @@ async fn read(
     from_ms: i64,
     to_ms: i64,
 ) -> anyhow::Result<GroupHistory> {
-    let all = Projection {
+    let projection = Projection {
         sums: true,
         bounds_ns: Some(groups.layout.fine_bounds_ns().into()),
         ..Projection::default()
     };
-    let found = view.group_histories(&groups.tenant, &[group], (from_ms, to_ms), &all).await?;
+    let found =
+        view.group_histories(&groups.tenant, &[group], (from_ms, to_ms), &projection).await?;
     found.into_iter().next().context("one history for one group")
 }
 
@@ -110,29 +112,31 @@ fn equal(
     expected: &BTreeMap<i64, Delta>,
 ) -> anyhow::Result<()> {
     ensure!(history.layouts.len() <= 1, "{} layouts", history.layouts.len());
-    let of_layout = history.layouts.into_iter().next();
-    ensure!(of_layout.as_ref().is_none_or(|(id, _)| *id == groups.layout.id()), "another layout");
-    let (opening, windows) = match of_layout {
+    let layout = history.layouts.into_iter().next();
+    ensure!(layout.as_ref().is_none_or(|(id, _)| *id == groups.layout.id()), "another layout");
+    let (opening, windows) = match layout {
         Some((_, LayoutHistory { opening, windows, .. })) => (opening, windows),
         None => Default::default(),
     };
     let mut before = Delta::empty(groups.layout.buckets());
-    expected.range(..=from_ms).for_each(|(_, delta)| before.add(delta));
+    for (_, delta) in expected.range(..=from_ms) {
+        before.add(delta);
+    }
     ensure!(same(&opening, &before), "the opening is {opening:?} instead of {before:?}");
     let mut wanted = expected.range(from_ms + 1..);
     for (end, delta) in windows.deltas() {
-        let (end_ms, of_window) = wanted.next().context("more windows than were fed")?;
-        let of_window = weighed(of_window.clone());
+        let (end_ms, fed) = wanted.next().context("more windows than were fed")?;
+        let fed = weighed(fed.clone());
         ensure!(
-            end == WindowEnd(*end_ms) && delta == of_window,
-            "{delta:?} at {end} instead of {of_window:?} at {end_ms}"
+            end == WindowEnd(*end_ms) && delta == fed,
+            "{delta:?} at {end} instead of {fed:?} at {end_ms}"
         );
     }
     ensure!(wanted.next().is_none(), "fewer windows than were fed: {}", windows.len());
     Ok(())
 }
 
-/// The buckets of a sum of nothing may be absent.
+/// Whether a stored opening sum equals the expected total. An empty sum may have no buckets.
 fn same(opening: &CounterSum, before: &Delta) -> bool {
     let weighed = |calls: u64| u128::from(calls * SPAN_WEIGHT);
     let buckets = opening.buckets.iter().copied().chain(std::iter::repeat(0));

@@ -1,4 +1,4 @@
-//! All clients of a run.
+//! All clients of a test.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,7 @@ use tributary_traffic::corner_cases::{Groups, Tally};
 use super::client::{Client, Seen};
 use super::wire::Ports;
 
-pub(crate) struct Crew {
+pub(crate) struct Clients {
     clients: Vec<Client>,
 }
 
@@ -20,12 +20,15 @@ pub(crate) struct Load {
     tasks: JoinSet<Client>,
 }
 
-impl Crew {
+impl Clients {
     pub(crate) fn new(count: usize, seed: u64, groups: &Groups) -> Self {
         let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos());
         let began_ns = u64::try_from(now_ns).unwrap_or(u64::MAX);
-        let client = |n| Client::new(seed.wrapping_add(n), groups.clone(), began_ns);
-        Crew { clients: (1..=count as u64).map(client).collect() }
+        Clients {
+            clients: (1..=count as u64)
+                .map(|n| Client::new(seed.wrapping_add(n), groups.clone(), began_ns))
+                .collect(),
+        }
     }
 
     pub(crate) fn load(self, ports: Ports) -> Load {
@@ -66,13 +69,17 @@ impl Crew {
 
     pub(crate) fn acked(&self) -> Tally {
         let mut sum = Tally::default();
-        self.clients.iter().for_each(|client| sum.merge(&client.acked));
+        for client in &self.clients {
+            sum.merge(&client.acked);
+        }
         sum
     }
 
     pub(crate) fn seen(&self) -> Seen {
         let mut seen = Seen::default();
-        self.clients.iter().for_each(|client| seen.add(&client.seen));
+        for client in &self.clients {
+            seen.add(&client.seen);
+        }
         seen
     }
 
@@ -96,10 +103,10 @@ impl Crew {
 
 impl Load {
     /// Stops the clients. Each finishes its current attempt.
-    pub(crate) async fn stop(self) -> anyhow::Result<Crew> {
+    pub(crate) async fn stop(self) -> anyhow::Result<Clients> {
         // This fails if all clients have already ended with an error.
         let _ = self.stop.send(true);
-        Ok(Crew { clients: gather(self.tasks).await? })
+        Ok(Clients { clients: gather(self.tasks).await? })
     }
 }
 

@@ -20,7 +20,7 @@ pub(in crate::abuse) const MOST_OPEN: &str = "most connections open";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 #[derive(Clone, Default)]
-pub(super) struct Answers(Arc<Mutex<State>>);
+pub(super) struct Responses(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -30,18 +30,18 @@ struct State {
 }
 
 /// Counts as an open connection until it is dropped.
-pub(super) struct Open(AnswersOf);
+pub(super) struct Open(KindResponses);
 
 /// The response counters of one kind of abuse.
 #[derive(Clone)]
-pub(super) struct AnswersOf {
-    all: Answers,
+pub(super) struct KindResponses {
+    responses: Responses,
     kind: Kind,
 }
 
-impl Answers {
-    pub(super) fn of(&self, kind: Kind) -> AnswersOf {
-        AnswersOf { all: self.clone(), kind }
+impl Responses {
+    pub(super) fn for_kind(&self, kind: Kind) -> KindResponses {
+        KindResponses { responses: self.clone(), kind }
     }
 
     /// Formats the counts as one line, for the parent process.
@@ -51,7 +51,7 @@ impl Answers {
     }
 }
 
-impl AnswersOf {
+impl KindResponses {
     /// Sends a request and counts its outcome. Returns the status if a complete response came.
     pub(super) async fn export(&self, channel: &Channel, body: &Body) -> Option<Status> {
         match timeout(RESPONSE_TIMEOUT, channel.export(body)).await {
@@ -65,24 +65,24 @@ impl AnswersOf {
         None
     }
 
-    pub(super) fn note(&self, answer: impl Into<String>) {
-        self.add(answer, 1);
+    pub(super) fn note(&self, response: impl Into<String>) {
+        self.add(response, 1);
     }
 
-    pub(super) fn add(&self, answer: impl Into<String>, times: u64) {
-        let mut state = self.all.0.lock();
-        let of_kind = state.counted.entry(self.kind.name().to_owned()).or_default();
-        *of_kind.entry(answer.into()).or_default() += times;
+    pub(super) fn add(&self, response: impl Into<String>, times: u64) {
+        let mut state = self.responses.0.lock();
+        let counts = state.counted.entry(self.kind.name().to_owned()).or_default();
+        *counts.entry(response.into()).or_default() += times;
     }
 
     /// Counts one more open connection.
     pub(super) fn open(&self) -> Open {
-        let mut state = self.all.0.lock();
+        let mut state = self.responses.0.lock();
         let State { counted, open } = &mut *state;
         let open = open.entry(self.kind.name()).or_default();
         *open += 1;
-        let of_kind = counted.entry(self.kind.name().to_owned()).or_default();
-        let most = of_kind.entry(MOST_OPEN.to_owned()).or_default();
+        let counts = counted.entry(self.kind.name().to_owned()).or_default();
+        let most = counts.entry(MOST_OPEN.to_owned()).or_default();
         *most = (*most).max(*open);
         Open(self.clone())
     }
@@ -90,8 +90,8 @@ impl AnswersOf {
 
 impl Drop for Open {
     fn drop(&mut self) {
-        let AnswersOf { all, kind } = &self.0;
-        *all.0.lock().open.entry(kind.name()).or_default() -= 1;
+        let KindResponses { responses, kind } = &self.0;
+        *responses.0.lock().open.entry(kind.name()).or_default() -= 1;
     }
 }
 
@@ -105,11 +105,11 @@ mod tests {
 
     #[test]
     fn what_was_counted_comes_through_the_line() {
-        let answers = Answers::default();
-        answers.of(Kind::Deep).note("HTTP 400");
-        answers.of(Kind::Deep).add("HTTP 400", 2);
-        answers.of(Kind::Slow).note("closed");
-        let counted = read(&answers.line()).unwrap();
+        let responses = Responses::default();
+        responses.for_kind(Kind::Deep).note("HTTP 400");
+        responses.for_kind(Kind::Deep).add("HTTP 400", 2);
+        responses.for_kind(Kind::Slow).note("closed");
+        let counted = read(&responses.line()).unwrap();
         assert_eq!(counted["deep"]["HTTP 400"], 3);
         assert_eq!(counted["slow"]["closed"], 1);
         assert!(read("ready").is_err());
@@ -117,11 +117,11 @@ mod tests {
 
     #[test]
     fn the_most_that_were_open_at_once_stay_counted() {
-        let answers = Answers::default();
-        let slow = answers.of(Kind::Slow);
+        let responses = Responses::default();
+        let slow = responses.for_kind(Kind::Slow);
         let three = [slow.open(), slow.open(), slow.open()];
         drop(three);
         let _two = [slow.open(), slow.open()];
-        assert_eq!(read(&answers.line()).unwrap()["slow"][MOST_OPEN], 3);
+        assert_eq!(read(&responses.line()).unwrap()["slow"][MOST_OPEN], 3);
     }
 }
