@@ -350,7 +350,7 @@ async fn finish_bootstrap(
     if identity.is_bootstrapping() {
         let key = new_key();
         files.replace(OPERATOR_KEY_FILE, format!("{key}\n").into()).await?;
-        Box::pin(control.api_keys.put_first_operator_key(Fingerprint::of(key))).await?;
+        Box::pin(control.api_keys.put_first_operator_key(Fingerprint::digest(key))).await?;
         info!(
             "this core has bootstrapped or restored a cluster, and its new operator key is in the file {OPERATOR_KEY_FILE} of the data folder"
         );

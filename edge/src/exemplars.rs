@@ -146,7 +146,7 @@ impl OpenExemplars {
                     is_flushed: false,
                     is_proposed: false,
                     is_deferred: false,
-                    is_shown: group.id.is_of(&Family::Spans),
+                    is_shown: group.id.is_in_family(&Family::Spans),
                 });
                 Some(at)
             }
@@ -247,7 +247,7 @@ impl OpenExemplars {
 /// The group to which the exemplars of a group's spans belong.
 fn owner_of(group: &Definition<'_>) -> GroupId {
     if let Some(aggregate) = group.aggregate
-        && group.id.is_of(&Family::Dependencies)
+        && group.id.is_in_family(&Family::Dependencies)
     {
         aggregate
     } else {

@@ -192,7 +192,7 @@ impl<'a> TotalsReader<'a> {
         let (flushed, open) = self.state.totals(self.producer?)?;
         let mut by_layout = Vec::new();
         for (id, classic) in &self.classic_buckets {
-            if let Some(total) = flushed.of(slot, *id, classic, open) {
+            if let Some(total) = flushed.for_group(slot, *id, classic, open) {
                 by_layout.push((*id, total));
             }
         }

@@ -18,7 +18,7 @@ pub trait Shards: Send + Sync + 'static {
     /// Proposes a batch range, that is, consecutive batches of one producer, at once and in order.
     /// Returns the responses to all of them, or none if batches have to be proposed one by one, as
     /// by default.
-    async fn propose_run(
+    async fn propose_batch_range(
         &self,
         _shard: ShardId,
         _batches: &[ProducerMessage],

@@ -17,7 +17,7 @@ const LONGEST: Duration = Duration::from_secs(1200);
 
 /// What to simulate: the random scenario of a plan, a fixed script, or the measurement of a large
 /// cluster.
-pub enum Run {
+pub enum Simulation {
     Scenario(Box<Plan>),
     Script(&'static Script),
     Scale(Scale),
@@ -26,15 +26,15 @@ pub enum Run {
 /// Executes one simulation in this process, and returns whether all invariants have held. Each line
 /// of the output begins with a word that says what it is: `timeline`, `reached`, `scale`,
 /// `simulated`, `trace` or `violated`. `print` adds all events.
-pub fn run(seed: u64, simulation: Run, print: bool) -> bool {
+pub fn run(seed: u64, simulation: Simulation, print: bool) -> bool {
     entropy::install();
     on_a_fresh_thread(move || {
         let mut world = madsim::runtime::Runtime::with_seed_and_config(seed, Default::default());
         let extra = match &simulation {
-            Run::Scenario(plan) if plan.before_midnight_s > 0 => {
+            Simulation::Scenario(plan) if plan.before_midnight_s > 0 => {
                 world.block_on(skip_to_before_midnight(plan.before_midnight_s))
             }
-            Run::Script(script) => (script.plan)().duration,
+            Simulation::Script(script) => (script.plan)().duration,
             _ => Duration::ZERO,
         };
         world.set_time_limit(extra + LONGEST);
@@ -43,9 +43,9 @@ pub fn run(seed: u64, simulation: Run, print: bool) -> bool {
             let trace = Trace::new(print);
             let began = Instant::now();
             let verdict = match simulation {
-                Run::Scenario(plan) => Box::pin(scenario::run(*plan, trace.clone())).await,
-                Run::Scale(scale) => Box::pin(scale.measure(trace.clone())).await,
-                Run::Script(script) => Box::pin(script.run(trace.clone())).await,
+                Simulation::Scenario(plan) => Box::pin(scenario::run(*plan, trace.clone())).await,
+                Simulation::Scale(scale) => Box::pin(scale.measure(trace.clone())).await,
+                Simulation::Script(script) => Box::pin(script.run(trace.clone())).await,
             };
             println!(
                 "simulated {}\ntrace {:016x} {:?}",

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::Context;
 use clap::ValueEnum;
-use tributary_sim::{Fault, InjectedBug, Plan, Run, SCRIPTS};
+use tributary_sim::{Fault, InjectedBug, Plan, SCRIPTS, Simulation};
 
 #[derive(Clone)]
 pub(crate) struct Job {
@@ -42,10 +42,10 @@ impl Job {
         println!("seed {}", self.seed);
         let simulation =
             match SCRIPTS.iter().find(|script| Some(script.name) == self.script.as_deref()) {
-                Some(script) => Run::Script(script),
+                Some(script) => Simulation::Script(script),
                 None => {
                     println!("plan {:?}", self.plan());
-                    Run::Scenario(Box::new(self.plan()))
+                    Simulation::Scenario(Box::new(self.plan()))
                 }
             };
         tributary_sim::run(self.seed ^ self.variant.reverse_bits(), simulation, print)

@@ -38,7 +38,7 @@ mod traffic;
 
 pub use bug::InjectedBug;
 pub use coverage::RARE_PATHS;
-pub use execution::{Run, run};
+pub use execution::{Simulation, run};
 pub use plan::{Fault, Plan};
 pub use scale::Scale;
 pub use scripts::{SCRIPTS, Script};

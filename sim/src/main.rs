@@ -12,7 +12,11 @@ mod runner;
 fn main() -> anyhow::Result<std::process::ExitCode> {
     let arguments = <arguments::Arguments as clap::Parser>::parse();
     let is_good = if let Some(scale) = arguments.scale() {
-        tributary_sim::run(arguments.seed.unwrap_or(1), tributary_sim::Run::Scale(scale), false)
+        tributary_sim::run(
+            arguments.seed.unwrap_or(1),
+            tributary_sim::Simulation::Scale(scale),
+            false,
+        )
     } else if let Some(seed) = arguments.seed {
         arguments.job(seed).run_here(arguments.print)
     } else {

@@ -733,7 +733,7 @@ async fn a_tenant_is_told_what_was_rejected_of_its_own_data() {
 #[tokio::test]
 async fn requests_count_by_the_path_of_their_route() {
     let mut world = World::start().await;
-    let (routes, counts) = RequestCounts::of(routes(world.api.clone()));
+    let (routes, counts) = RequestCounts::instrument(routes(world.api.clone()));
     world.at = world.rig.serve(routes.into_unguarded().layer(Extension(Caller::default()))).await;
     for path in
         ["/api/v1/label/shop/values", "/api/v1/label/job/values", "/api/v1/slos", "/no/such"]

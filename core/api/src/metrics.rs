@@ -25,7 +25,7 @@ impl ApiMetrics {
     pub fn collect(&self) -> Vec<Metric> {
         let mut metrics = ERRORS.read_each(&[], &self.errors);
         metrics.push(QUERIES.read(&[], &self.queries));
-        metrics.push(QUERY_SECONDS.of(&[], self.query_micros.get() as f64 / 1e6));
+        metrics.push(QUERY_SECONDS.with_value(&[], self.query_micros.get() as f64 / 1e6));
         metrics
     }
 

@@ -22,7 +22,7 @@ pub struct RequestCounts(BTreeMap<&'static str, Counter>);
 
 impl RequestCounts {
     /// Returns the same routes, whose requests are now counted.
-    pub fn of(routes: Routes) -> (Routes, Arc<Self>) {
+    pub fn instrument(routes: Routes) -> (Routes, Arc<Self>) {
         let paths = routes.table().iter().map(|route| route.path).chain([OTHER]);
         let counts =
             Arc::new(RequestCounts(paths.map(|path| (path, Counter::default())).collect()));

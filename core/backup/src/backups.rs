@@ -252,9 +252,9 @@ impl Backups {
         let complete_ms = (0..state.membership.shards).map(complete_ms).min().unwrap_or(began_ms);
         let age = |time_ms: i64| (self.cluster.now_ms() - time_ms).max(0) as f64 / 1000.0;
         let mut metrics = vec![
-            LAG.of(&[], age(complete_ms)),
-            UNVERIFIED.of(&[], age(backup.verified_ms.max(began_ms))),
-            PROBLEMS.of(&[], backup.verification.problems.len() as f64),
+            LAG.with_value(&[], age(complete_ms)),
+            UNVERIFIED.with_value(&[], age(backup.verified_ms.max(began_ms))),
+            PROBLEMS.with_value(&[], backup.verification.problems.len() as f64),
             FAILURES.read(&[], &self.failures),
         ];
         metrics.extend(bucket.collect());

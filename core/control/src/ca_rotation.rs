@@ -16,7 +16,7 @@ use tributary_access::Fingerprint;
 use tributary_admin_proto::GetCaResponse;
 use tributary_identity::NodeIdentity;
 use tributary_link::PeerIdentity;
-use tributary_link::pki::{CertificateAuthority, PeerName, TrustedCas, fingerprint_of};
+use tributary_link::pki::{CertificateAuthority, PeerName, TrustedCas, certificate_fingerprint};
 use tributary_metadata::{AuditEvent, AuditRecord, CaChange, MetadataCommand, Rejection};
 use tributary_proto::link::{FetchCa, FetchedCa};
 use tributary_raft::{Cluster, log_record};
@@ -187,7 +187,7 @@ impl CaRotation {
             let asked = Box::pin(self.cluster.ask(core, FetchCa { sha256: hash.to_string() }));
             let Ok(Ok(fetched)) = timeout(FETCH_TIMEOUT, asked).await else { continue };
             let FetchedCa { certificate, key, cross_certificate } = fetched;
-            if fingerprint_of(&certificate) == Some(hash) {
+            if certificate_fingerprint(&certificate) == Some(hash) {
                 return Ok(CertificateAuthority { certificate, key, cross_certificate });
             }
         }

@@ -14,7 +14,7 @@ use tributary_admin_proto::{
     JoinRequest, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
 };
 use tributary_identity::issue_credentials;
-use tributary_link::pki::{NodeKey, PeerName, PublicKey, TrustedCas, fingerprint_of};
+use tributary_link::pki::{NodeKey, PeerName, PublicKey, TrustedCas, certificate_fingerprint};
 use tributary_metadata::{Applicant, JoinRejection, MetadataCommand, Rejection, Token, TokenFault};
 use tributary_model::EdgeScope;
 use tributary_proto::node::KeyProof;
@@ -60,7 +60,7 @@ impl Registrations {
                 "a node's name has 1 to {MAX_WANTED_NAME_BYTES} of a-z, 0-9 and -"
             )));
         }
-        let token = Fingerprint::of(secret);
+        let token = Fingerprint::digest(secret);
         let now_ms = self.cluster.now_ms();
         self.enter(Applicant {
             token,
@@ -101,7 +101,7 @@ impl Registrations {
             edges.remove(&name.to_string(), true).await?;
         }
         info!(%name, "a node is joining the cluster");
-        let fingerprint = Fingerprint::of(new_key());
+        let fingerprint = Fingerprint::digest(new_key());
         let token = Token {
             is_for_cores: is_core,
             name: Some(wanted_name.clone()),
@@ -282,7 +282,7 @@ impl Registrations {
             return Err(REMOVED);
         };
         let ca = &self.ca.identity()?.issuer();
-        if is_core && let Some(hash) = fingerprint_of(&ca.certificate) {
+        if is_core && let Some(hash) = certificate_fingerprint(&ca.certificate) {
             self.ca.record_transfer(hash, name).await?;
         }
         let node = NodeCredentials {

@@ -60,7 +60,7 @@ impl UsageService {
 
     /// Notes in each tenant's account what it has in the shards of this core.
     fn measure_shards(&self) {
-        let sizes = TenantSizes::of(&self.cluster.store().views());
+        let sizes = TenantSizes::from_views(&self.cluster.store().views());
         let access = self.cluster.access();
         // Looking an account up creates it.
         for tenant in sizes.tenants() {

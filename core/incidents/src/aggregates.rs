@@ -243,7 +243,7 @@ impl<'a> TotalsReader<'a> {
                 .bounds
                 .iter()
                 .chain(self.bounds.last())
-                .map(|bound| Totals::of(1.0, 0.96 * bound * unit_ms, false))
+                .map(|bound| Totals::uniform(1.0, 0.96 * bound * unit_ms, false))
                 .collect();
         }
         let failed = f64::from(series.labels.get(&reader.naming.status) == Some(FAILED));

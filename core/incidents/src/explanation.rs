@@ -39,7 +39,8 @@ pub struct Explanation {
 pub fn explain<'a>(
     reader: &'a Reader<'a>,
     service: Option<&'a str>,
-    (period, given_offset_ms): (Period, Option<i64>),
+    period: Period,
+    given_offset_ms: Option<i64>,
     records: &'a [Record],
 ) -> BoxFuture<'a, Result<Explanation, SourceError>> {
     let mut incidents = records.iter().map(|record| &record.incident);

@@ -75,7 +75,7 @@ impl Totals {
     }
 
     /// The totals of a number of requests that all have the same latency and outcome.
-    pub fn of(requests: f64, latency_ms: f64, have_failed: bool) -> Self {
+    pub fn uniform(requests: f64, latency_ms: f64, have_failed: bool) -> Self {
         let logarithm = Totals::logarithm(latency_ms);
         let failures = if have_failed { requests } else { 0.0 };
         Totals {
@@ -335,7 +335,10 @@ mod tests {
     use super::*;
 
     fn mix(parts: &[(f64, f64)]) -> Totals {
-        parts.iter().map(|(requests, latency_ms)| Totals::of(*requests, *latency_ms, false)).sum()
+        parts
+            .iter()
+            .map(|(requests, latency_ms)| Totals::uniform(*requests, *latency_ms, false))
+            .sum()
     }
 
     #[test]
@@ -360,8 +363,8 @@ mod tests {
 
     #[test]
     fn few_sampled_failures_are_no_change() {
-        let usual = Totals::of(60_000.0, 10.0, false);
-        let now = Totals::of(4500.0, 10.0, false) + Totals::of(500.0, 10.0, true);
+        let usual = Totals::uniform(60_000.0, 10.0, false);
+        let now = Totals::uniform(4500.0, 10.0, false) + Totals::uniform(500.0, 10.0, true);
         // At 1 %, these are five spans. A tail sampler that keeps all failures has seen 500.
         let fails =
             |seen_failures| Compared { now: Totals { seen_failures, ..now }, usual }.fails_more();

@@ -150,7 +150,7 @@ pub(crate) fn is_view(link: &str) -> bool {
 /// Returns the name of the cookie for the sign-in with this `state`. It varies so that several tabs
 /// can sign in at once. There are only 16 names, so the cookies cannot pile up.
 fn flow_cookie(state: &str) -> String {
-    format!("flow-{:.1}", Fingerprint::of(state).to_string())
+    format!("flow-{:.1}", Fingerprint::digest(state).to_string())
 }
 
 async fn private(mut response: Response) -> Response {

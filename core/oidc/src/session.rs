@@ -71,7 +71,7 @@ impl Sealed for StandardDeviceAuthorizationResponse {
 
 impl User {
     pub(crate) fn id(&self) -> Fingerprint {
-        Fingerprint::of(&self.subject)
+        Fingerprint::digest(&self.subject)
     }
 
     /// Returns the user as a principal with the roles of their groups. Its name includes the

@@ -86,15 +86,16 @@ impl Engine {
         time: TimeMs,
         params: &'a Params,
     ) -> BoxFuture<'a, Result<QueryResult, Error>> {
-        self.instant_of(source, tenant, (query, None), time, params)
+        self.instant_parsed(source, tenant, query, None, time, params)
     }
 
     /// Evaluates an instant query. The text `query` is only parsed if `parsed` is `None`.
-    pub fn instant_of<'a>(
+    pub fn instant_parsed<'a>(
         &'a self,
         source: &'a dyn SeriesSource,
         tenant: &'a Tenant,
-        (query, parsed): (&'a str, Option<&'a ParsedQuery>),
+        query: &'a str,
+        parsed: Option<&'a ParsedQuery>,
         time: TimeMs,
         params: &'a Params,
     ) -> BoxFuture<'a, Result<QueryResult, Error>> {

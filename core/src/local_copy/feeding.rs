@@ -50,7 +50,7 @@ pub(super) async fn feed(
         for chunk in messages.chunk_by(|first, next| is_batch(first) && is_batch(next)) {
             let acks = match chunk {
                 [message] => vec![cluster.propose(SHARD, message.clone()).await],
-                batches => cluster.propose_run(SHARD, batches).await,
+                batches => cluster.propose_batch_range(SHARD, batches).await,
             };
             for ack in acks {
                 match ack.map_err(CopyError::shard)? {

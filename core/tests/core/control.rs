@@ -40,7 +40,7 @@ async fn a_token_expires_by_the_clock_of_the_core() {
     let token = Some(TokenInfo { uses_left: 1, expires_ms: 1000, ..TokenInfo::default() });
     control
         .tokens
-        .create(CreateTokenRequest { sha256: Fingerprint::of("secret").to_string(), token })
+        .create(CreateTokenRequest { sha256: Fingerprint::digest("secret").to_string(), token })
         .await
         .unwrap();
     assert_eq!(control.tokens.list().len(), 1);
@@ -67,7 +67,7 @@ async fn a_token_for_any_region_grants_no_host_of_a_core() {
     let control = &core.handle().control;
     let create = async |secret, token| {
         let token = Some(TokenInfo { uses_left: 9, expires_ms: 1000, ..token });
-        let sha256 = Fingerprint::of(secret).to_string();
+        let sha256 = Fingerprint::digest(secret).to_string();
         control.tokens.create(CreateTokenRequest { sha256, token }).await
     };
     let join = async |secret: &str, region: &str, host: &str| {
@@ -90,7 +90,11 @@ async fn a_token_for_any_region_grants_no_host_of_a_core() {
 
     // This core has no CA, which it notices only after it has registered a node.
     assert!(matches!(join("core", "", "").await, ControlError::NoCa));
-    control.tokens.revoke(&format!("{:.12}", Fingerprint::of("core").to_string())).await.unwrap();
+    control
+        .tokens
+        .revoke(&format!("{:.12}", Fingerprint::digest("core").to_string()))
+        .await
+        .unwrap();
     assert!(matches!(join("any", "eu", "otlp.example.com").await, ControlError::NoCa));
     for host in
         ["Metrics.example.com.", "::ffff:192.0.2.1", "localhost", "127.0.0.2", "*.example.com"]

@@ -147,9 +147,9 @@ impl DestinationMetrics {
         if let Some(backlog) = backlog {
             let age_s = backlog.since_ms.map_or(0, |since_ms| (now_ms - since_ms).max(0) / 1000);
             metrics.extend([
-                UP.of(labels, backlog.problem.is_none().into()),
-                LAG_SECONDS.of(labels, age_s as f64),
-                BACKLOG_BYTES.of(labels, backlog.bytes as f64),
+                UP.with_value(labels, backlog.problem.is_none().into()),
+                LAG_SECONDS.with_value(labels, age_s as f64),
+                BACKLOG_BYTES.with_value(labels, backlog.bytes as f64),
             ]);
         }
         metrics.extend(SENT.read_each(labels, &self.sent));

@@ -22,13 +22,13 @@ impl Field<'_> {
     /// Whether the field has this number and is length-delimited (a message, a string or bytes).
     #[inline]
     pub fn is(&self, number: u32) -> bool {
-        self.key == Key::of(number, LENGTH)
+        self.key == Key::new(number, LENGTH)
     }
 
     /// Returns the field's value if it has this number and is a varint.
     #[inline]
     pub fn varint(&self, number: u32) -> Option<u64> {
-        if self.key != Key::of(number, VARINT) {
+        if self.key != Key::new(number, VARINT) {
             return None;
         }
         Cursor::new(self.value).varint().ok()
@@ -52,7 +52,7 @@ pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, Brok
         let mut cursor = Cursor::new(unread);
         Some(cursor.key().and_then(|key| {
             let after_key = cursor.rest();
-            let value = if key == Key::of(key.field(), LENGTH) {
+            let value = if key == Key::new(key.field(), LENGTH) {
                 cursor.bytes()?
             } else {
                 cursor.skip(key)?;

@@ -118,7 +118,7 @@ fn is_readable(message: &[u8], schema: Schema, levels: usize) -> bool {
 /// Some decoders refuse longer ones, and count the nesting of groups together with that of
 /// messages. No encoder of OTLP writes either.
 fn has_plain_header(field: &[u8], key: Key) -> bool {
-    let has_type = |wire_type| key == Key::of(key.field(), wire_type);
+    let has_type = |wire_type| key == Key::new(key.field(), wire_type);
     let mut bytes = field.iter();
     let mut is_short = || bytes.position(|byte| *byte < 0x80).is_some_and(|last| last < 5);
     is_short()

@@ -89,7 +89,7 @@ pub(crate) fn overflow_group(mut group: Group) -> Group {
 /// overflow groups takes it away.
 pub(crate) fn is_of_model(family: &Family, dimension: &str) -> bool {
     matches!(family, Family::Sum(_) | Family::Model(_))
-        && (ModelLabel::OF_PRICES.contains(&dimension) || dimension == ModelLabel::STATUS)
+        && (ModelLabel::PRICE_DIMENSIONS.contains(&dimension) || dimension == ModelLabel::STATUS)
 }
 
 /// The number of times that an encoded group counts against a limit. Groups with long labels count

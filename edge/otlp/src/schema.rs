@@ -64,7 +64,7 @@ impl Field {
         };
         // A list of numbers can be packed.
         let is_list = self.shape == Shape::List;
-        key == Key::of(self.number, wire_type) || (is_list && key == Key::of(self.number, LENGTH))
+        key == Key::new(self.number, wire_type) || (is_list && key == Key::new(self.number, LENGTH))
     }
 }
 

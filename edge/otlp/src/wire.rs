@@ -40,7 +40,7 @@ const GROUP_END: u32 = 4;
 pub const FIXED32: u32 = 5;
 
 impl Key {
-    pub const fn of(field: u32, wire_type: u32) -> Key {
+    pub const fn new(field: u32, wire_type: u32) -> Key {
         Key(field << 3 | wire_type)
     }
 
@@ -202,8 +202,8 @@ pub(crate) fn each_message_range<E: From<BrokenWire>>(
     let end = range.end;
     let mut fields = Cursor::new(&bytes[range]);
     while !fields.is_empty() {
-        let key = fields.key_or(Key::of(field, LENGTH))?;
-        if key == Key::of(field, LENGTH) {
+        let key = fields.key_or(Key::new(field, LENGTH))?;
+        if key == Key::new(field, LENGTH) {
             let len = fields.bytes()?.len();
             let value_end = end - fields.0.len();
             visit(value_end - len..value_end)?;

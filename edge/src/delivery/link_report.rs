@@ -21,9 +21,9 @@ metric_specs! {
 pub fn link_metrics(status: LinkStatus) -> Vec<Metric> {
     let report = from_status(status);
     vec![
-        SENT.of(&[], report.sent_bytes as f64),
-        RECEIVED.of(&[], report.received_bytes as f64),
-        USES_TCP.of(&[], f64::from(u8::from(report.is_tcp))),
+        SENT.with_value(&[], report.sent_bytes as f64),
+        RECEIVED.with_value(&[], report.received_bytes as f64),
+        USES_TCP.with_value(&[], f64::from(u8::from(report.is_tcp))),
     ]
 }
 

@@ -411,7 +411,7 @@ impl Shards for RemoteShards {
         }
     }
 
-    async fn propose_run(
+    async fn propose_batch_range(
         &self,
         shard: ShardId,
         batches: &[ProducerMessage],

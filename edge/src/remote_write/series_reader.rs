@@ -14,7 +14,7 @@ use tributary_receivers::SampleCounts;
 
 use super::checks::Rejected;
 
-const FLOAT: Key = Key::of(2, LENGTH);
+const FLOAT: Key = Key::new(2, LENGTH);
 /// The bytes of memory that a reader needs for each decoded byte of a series. Its vectors grow by
 /// doubling, and exemplars are copied once more.
 const MEMORY_PER_BYTE: usize = 6;
@@ -189,7 +189,7 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
 
     fn histogram_and_exemplar_keys(&self) -> [Key; 2] {
         let fields = if self.symbols.is_some() { [3, 4] } else { [4, 3] };
-        fields.map(|field| Key::of(field, LENGTH))
+        fields.map(|field| Key::new(field, LENGTH))
     }
 
     fn push(&mut self, point: Point) -> Result<(), LimitExceeded> {
@@ -199,8 +199,8 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
     }
 
     fn read_exemplar(&mut self, message: &'a [u8]) -> Result<(i64, SampleExemplar), BadSeries> {
-        const VALUE: Key = Key::of(2, FIXED64);
-        const TIME: Key = Key::of(3, VARINT);
+        const VALUE: Key = Key::new(2, FIXED64);
+        const TIME: Key = Key::new(3, VARINT);
         self.bytes += size_of::<(i64, SampleExemplar)>();
         Limit::WRITE_SERIES_BYTES.check(self.bytes)?;
         let mut labels = Vec::new();
@@ -230,8 +230,8 @@ fn read_labelled<'a>(
     series_bytes: &mut usize,
     mut other: impl FnMut(Key, &mut Cursor<'a>) -> Result<(), BrokenWire>,
 ) -> Result<(), BadSeries> {
-    const LABELS: Key = Key::of(1, LENGTH);
-    const REFERENCE: Key = Key::of(1, VARINT);
+    const LABELS: Key = Key::new(1, LENGTH);
+    const REFERENCE: Key = Key::new(1, VARINT);
     let mut add = |label: Option<(&'a str, &'a str)>| {
         let Some((name, value)) = label else { return Ok(()) };
         *series_bytes += size_of::<(&str, &str)>() + name.len() + value.len();
@@ -317,8 +317,8 @@ fn take_short_label<'a>(text: &mut &'a str) -> Option<(&'a str, &'a str)> {
 }
 
 fn label(message: &[u8]) -> Result<(&str, &str), BadSeries> {
-    const NAME: Key = Key::of(1, LENGTH);
-    const VALUE: Key = Key::of(2, LENGTH);
+    const NAME: Key = Key::new(1, LENGTH);
+    const VALUE: Key = Key::new(2, LENGTH);
     let mut label = ("", "");
     let mut fields = Cursor::new(message);
     while !fields.is_empty() {
@@ -332,8 +332,8 @@ fn label(message: &[u8]) -> Result<(&str, &str), BadSeries> {
 }
 
 fn float(message: &[u8]) -> Result<Point, BrokenWire> {
-    const VALUE: Key = Key::of(1, FIXED64);
-    const TIME: Key = Key::of(2, VARINT);
+    const VALUE: Key = Key::new(1, FIXED64);
+    const TIME: Key = Key::new(2, VARINT);
     let mut point = (0, SampleValue::Float(0));
     let mut fields = Cursor::new(message);
     while !fields.is_empty() {

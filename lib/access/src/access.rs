@@ -41,7 +41,7 @@ impl Default for Access {
     /// Returns the access of a process that has no tenant registry yet.
     fn default() -> Self {
         let probe_key = new_secret();
-        let fingerprint = Fingerprint::of(&probe_key);
+        let fingerprint = Fingerprint::digest(&probe_key);
         Access {
             span_names: NameSampler::default(),
             refusals: RefusalLog::default(),
@@ -160,7 +160,7 @@ impl Access {
 
     pub fn collect(&self) -> Vec<Metric> {
         let registry = self.tenant_registry();
-        let version = REGISTRY_VERSION.of(&[], registry.version as f64);
+        let version = REGISTRY_VERSION.with_value(&[], registry.version as f64);
         let accounts = self.accounts.read();
         let is_in_scope = |tenant: &Tenant| {
             tenant.is_built_in()

@@ -183,22 +183,23 @@ impl Account {
         let tenant = self.tenant.as_str();
         let total = |volume| self.rate(volume).total as f64;
         let mut metrics = vec![
-            SPANS.of(&[tenant], total(Volume::Spans)),
-            SAMPLES.of(&[tenant], total(Volume::Samples)),
+            SPANS.with_value(&[tenant], total(Volume::Spans)),
+            SAMPLES.with_value(&[tenant], total(Volume::Samples)),
             REFUSED.read(&[tenant], &self.refused),
             RUNNING_QUERIES.read(&[tenant], &self.running_queries),
-            CPU.of(&[tenant], self.cpu.total().as_secs_f64()),
-            MEMORY.of(&[tenant], self.memory_bytes() as f64),
+            CPU.with_value(&[tenant], self.cpu.total().as_secs_f64()),
+            MEMORY.with_value(&[tenant], self.memory_bytes() as f64),
             STORED.read(&[tenant], &self.stored_bytes),
         ];
         let active_series = self.count_active_series();
         if active_series > 0 {
-            metrics.push(ACTIVE_SERIES.of(&[tenant], active_series as f64));
-            metrics
-                .push(ACTIVE_SERIES_BYTES.of(&[tenant], self.active_series.lock().bytes() as f64));
+            metrics.push(ACTIVE_SERIES.with_value(&[tenant], active_series as f64));
+            metrics.push(
+                ACTIVE_SERIES_BYTES.with_value(&[tenant], self.active_series.lock().bytes() as f64),
+            );
         }
         for (reason, count) in self.rejections.lock().totals() {
-            metrics.push(REJECTED.of(&[tenant, reason], count as f64));
+            metrics.push(REJECTED.with_value(&[tenant, reason], count as f64));
         }
         metrics
     }

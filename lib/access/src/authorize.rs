@@ -192,7 +192,7 @@ impl Authorizer<'_> {
         headers: &HeaderMap,
         wanted: Permission,
     ) -> Result<Caller, Denied> {
-        let sent = key_in(headers).map(Fingerprint::of);
+        let sent = key_in(headers).map(Fingerprint::digest);
         let named = tenant_in(headers);
         let list = named.filter(|names| names.contains('|'));
         match (wanted, list) {

@@ -27,7 +27,7 @@ fn tenant_registry() -> TenantRegistry {
         ("observer", Role::Operator { is_read_only: true }, None),
     ];
     let keys = keys.map(|(name, role, expires_ms)| {
-        (Fingerprint::of(name), Key { name: name.into(), role, created_ms: 0, expires_ms })
+        (Fingerprint::digest(name), Key { name: name.into(), role, created_ms: 0, expires_ms })
     });
     let tenants = ["a", "b"].iter().map(|name| (tenant(name), TenantSpec::default())).collect();
     TenantRegistry { tenants, keys: keys.into(), ..TenantRegistry::first() }
@@ -47,7 +47,7 @@ fn decide(
     let headers: HeaderMap = headers.lines().map(header).collect();
     let authorizer = Authorizer {
         tenant_registry,
-        probe_key: Fingerprint::of("probe"),
+        probe_key: Fingerprint::digest("probe"),
         now_ms: 10,
         principal: None,
     };
@@ -198,7 +198,7 @@ fn the_scope_of_one_role_does_not_apply_to_the_tenant_of_another() {
     let decide = |tenant: &str, wanted, now_ms| {
         let mut headers = HeaderMap::new();
         headers.insert("x-scope-orgid", tenant.parse().unwrap());
-        let probe_key = Fingerprint::of("probe");
+        let probe_key = Fingerprint::digest("probe");
         let authorizer =
             Authorizer { tenant_registry: &tenant_registry(), probe_key, now_ms, principal };
         authorizer.authorize(Required, &headers, wanted).map(|caller| caller.name)

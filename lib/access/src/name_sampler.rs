@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tributary_model::Tenant;
 use tributary_proto::link::{SampledNames, ShareNames};
-use tributary_span_names::SampleOfService;
+use tributary_span_names::ServiceNameSample;
 
 /// The maximum size of a report of span names. It is divided equally among tenants, and then among
 /// their services.
@@ -19,7 +19,7 @@ pub(crate) const MIN_PAUSE: Duration = Duration::from_secs(10);
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
-pub struct NameSampler(Mutex<BTreeMap<Tenant, BTreeMap<String, SampleOfService>>>);
+pub struct NameSampler(Mutex<BTreeMap<Tenant, BTreeMap<String, ServiceNameSample>>>);
 
 impl NameSampler {
     pub fn offer(

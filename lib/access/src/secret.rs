@@ -13,7 +13,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 pub struct Fingerprint(pub [u8; 32]);
 
 impl Fingerprint {
-    pub fn of(bytes: impl AsRef<[u8]>) -> Self {
+    pub fn digest(bytes: impl AsRef<[u8]>) -> Self {
         let hash = digest(&SHA256, bytes.as_ref());
         Fingerprint(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
@@ -64,8 +64,8 @@ mod tests {
     #[test]
     fn a_fingerprint_is_what_sha256sum_prints() {
         let text = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
-        assert_eq!(Fingerprint::of("abc").to_string(), text);
-        assert_eq!(Fingerprint::try_from(text.to_owned()), Ok(Fingerprint::of("abc")));
+        assert_eq!(Fingerprint::digest("abc").to_string(), text);
+        assert_eq!(Fingerprint::try_from(text.to_owned()), Ok(Fingerprint::digest("abc")));
         for wrong in [&text[1..], &text[2..], "é", ""] {
             assert!(Fingerprint::try_from(wrong.to_owned()).is_err(), "{wrong}");
         }

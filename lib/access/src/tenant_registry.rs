@@ -337,7 +337,7 @@ mod tests {
         let tenants = tenants.iter().copied().map(tenant).collect();
         let role = Role::Tenants { tenants, scopes: [Scope::Write].into() };
         let key = Key { name: name.into(), role, created_ms: 0, expires_ms: None };
-        RegistryChange::PutKey { fingerprint: Fingerprint::of(secret), key, replace: false }
+        RegistryChange::PutKey { fingerprint: Fingerprint::digest(secret), key, replace: false }
     }
 
     /// Applies each change twice, as Raft may.

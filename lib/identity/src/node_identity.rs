@@ -11,7 +11,8 @@ use tributary_admin_proto::NodeCredentials;
 use tributary_disk::Files;
 use tributary_link::ServerCertificates;
 use tributary_link::pki::{
-    CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, TrustedCas, fingerprint_of,
+    CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, TrustedCas,
+    certificate_fingerprint,
 };
 use tributary_link::{CongestionControl, Identity};
 use tributary_runtime::{Clock, Metric, metric_specs};
@@ -133,7 +134,7 @@ impl NodeIdentity {
     pub fn find_ca(&self, hash: Fingerprint) -> Option<CertificateAuthority> {
         let mut candidates = self.record.lock().proposed_cas.clone();
         candidates.insert(0, self.issuer());
-        candidates.into_iter().find(|ca| fingerprint_of(&ca.certificate) == Some(hash))
+        candidates.into_iter().find(|ca| certificate_fingerprint(&ca.certificate) == Some(hash))
     }
 
     /// Makes `ca` the CA with which this core issues all certificates from now on, and saves it.
@@ -171,7 +172,9 @@ impl NodeIdentity {
     pub(crate) fn use_certificates(&self, credentials: &NodeCredentials) -> Result<()> {
         let NodeCredentials { ca, link_certificate, server_certificate, .. } = credentials;
         self.link.renew(&Identity::new(ca, link_certificate, &self.key)?)?;
-        Ok(self.server.set_of_cluster(&format!("{server_certificate}{ca}"), &self.key.pem())?)
+        Ok(self
+            .server
+            .set_cluster_certificate(&format!("{server_certificate}{ca}"), &self.key.pem())?)
     }
 
     /// Changes the credentials in memory, and then saves them for later starts.
@@ -196,7 +199,7 @@ impl NodeIdentity {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        vec![CERTIFICATE_REMAINING.of(&[], self.link_certificate_age().remaining_s as f64)]
+        vec![CERTIFICATE_REMAINING.with_value(&[], self.link_certificate_age().remaining_s as f64)]
     }
 
     /// Whether less than a quarter of the certificate's lifetime is left.

@@ -161,7 +161,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_refers_to_an_earlier_one_and_waits_for_it() {
-        let ids: Vec<_> = (0..=255).flat_map(|at| Fingerprint::of([at]).0).collect();
+        let ids: Vec<_> = (0..=255).flat_map(|at| Fingerprint::digest([at]).0).collect();
         let mut compressor = Compressor::default();
         let [first, second] = [(); 2].map(|()| compressor.compress(&ids).unwrap());
         assert!(first.1.len() >= ids.len() && second.1.len() < 50, "{}", second.1.len());

@@ -232,7 +232,7 @@ impl TrustedCas {
     pub fn from_pem(certificates: &str) -> Option<Self> {
         let mut hashes = CertificateDer::pem_slice_iter(certificates.as_bytes())
             .map_while(Result::ok)
-            .map(Fingerprint::of);
+            .map(Fingerprint::digest);
         Some(TrustedCas { current: hashes.next()?, previous: hashes.next() })
     }
 
@@ -300,8 +300,8 @@ fn parameters(common_name: String, now_ms: i64, lifetime: Duration) -> Certifica
 }
 
 /// The SHA-256 of the first certificate in a PEM text.
-pub fn fingerprint_of(certificate: &str) -> Option<Fingerprint> {
-    CertificateDer::from_pem_slice(certificate.as_bytes()).ok().map(Fingerprint::of)
+pub fn certificate_fingerprint(certificate: &str) -> Option<Fingerprint> {
+    CertificateDer::from_pem_slice(certificate.as_bytes()).ok().map(Fingerprint::digest)
 }
 
 /// Checks a name under which clients reach a node. The cluster's own names are rejected, or an edge
@@ -349,7 +349,7 @@ impl PublicKey {
     }
 
     pub fn fingerprint(&self) -> Fingerprint {
-        Fingerprint::of(&self.0)
+        Fingerprint::digest(&self.0)
     }
 }
 

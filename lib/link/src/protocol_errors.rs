@@ -52,6 +52,6 @@ impl ProtocolErrors {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        vec![ERRORS.of(&[], self.0.lock().count as f64)]
+        vec![ERRORS.with_value(&[], self.0.lock().count as f64)]
     }
 }

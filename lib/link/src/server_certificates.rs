@@ -22,19 +22,19 @@ pub struct ServerCertificates {
 impl ServerCertificates {
     /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the
     /// CA's certificate.
-    pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+    pub fn set_cluster_certificate(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
         *self.cluster_certificate.write() = Some(parse(chain, key)?);
         Ok(())
     }
 
     /// The CA with which the node can verify its own ports now.
     pub fn ca(&self) -> Option<TrustedCas> {
-        Some(Fingerprint::of(self.cluster_certificate.read().as_ref()?.cert.last()?).into())
+        Some(Fingerprint::digest(self.cluster_certificate.read().as_ref()?.cert.last()?).into())
     }
 
     /// Sets the operator's own certificate. All clients get it, except those that ask for the
     /// cluster's own names.
-    pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+    pub fn set_file_certificate(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
         *self.file_certificate.write() = Some(parse(chain, key)?);
         Ok(())
     }

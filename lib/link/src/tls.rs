@@ -272,7 +272,7 @@ impl Certified {
             issued_s: certificate.validity().not_before.timestamp() + LEEWAY.as_secs() as i64,
             expires_s: certificate.validity().not_after.timestamp(),
         };
-        let key = Fingerprint::of(&certificate.public_key().subject_public_key.data);
+        let key = Fingerprint::digest(&certificate.public_key().subject_public_key.data);
         Some(Certified { name, key, validity })
     }
 }

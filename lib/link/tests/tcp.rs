@@ -28,7 +28,9 @@ async fn handshake_as(
     let key = NodeKey::generate();
     let own = issuer.server_certificate(&name, &key.public(), &[], now_ms()).expect("issues");
     let certificates = Arc::new(ServerCertificates::default());
-    certificates.set_of_cluster(&(own + &trusted.certificate), &key.pem()).expect("usable");
+    certificates
+        .set_cluster_certificate(&(own + &trusted.certificate), &key.pem())
+        .expect("usable");
     let acceptor = TlsAcceptor::new(&TlsPolicy::Required(certificates, None), Alpn::Http2);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let stream = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");

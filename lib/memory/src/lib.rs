@@ -242,7 +242,10 @@ metric_specs! {
 pub const METRICS: &[&[MetricSpec]] = &[SPECS];
 
 pub fn metrics() -> Vec<Metric> {
-    vec![USED_BYTES.of(&[], used_bytes() as f64), QUERIES_BYTES.of(&[], queries_bytes() as f64)]
+    vec![
+        USED_BYTES.with_value(&[], used_bytes() as f64),
+        QUERIES_BYTES.with_value(&[], queries_bytes() as f64),
+    ]
 }
 
 fn count(bytes: i64) {

@@ -111,7 +111,7 @@ pub enum BackupChange {
 
 impl BackupState {
     /// Returns a shard's backup progress in a timeline.
-    pub fn of(&self, shard: u16, timeline: Timeline) -> Option<ShardBackup> {
+    pub fn for_shard(&self, shard: u16, timeline: Timeline) -> Option<ShardBackup> {
         self.shards.get(&shard).copied().filter(|backup| backup.timeline == timeline)
     }
 
@@ -120,7 +120,7 @@ impl BackupState {
         &'a self,
         membership: &'a Membership,
     ) -> impl Iterator<Item = Option<ShardBackup>> + 'a {
-        (0..membership.shards).map(|shard| self.of(shard, membership.timeline_of(shard)))
+        (0..membership.shards).map(|shard| self.for_shard(shard, membership.timeline_of(shard)))
     }
 
     /// The time at which the bucket had all entries of all shards.
@@ -175,7 +175,7 @@ impl BackupState {
     }
 
     fn add_tables(&mut self, shard: u16, mut tables: ShardBackup, skips_log: bool) {
-        match self.of(shard, tables.timeline) {
+        match self.for_shard(shard, tables.timeline) {
             Some(known) if skips_log && known.entries < tables.entries => {
                 // The shards report the same outage one after another.
                 let same = self.gap.filter(|gap| gap.to_ms >= known.complete_ms);

@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn a_restore_returns_to_the_saved_ca_but_never_to_a_withdrawn_one() {
         let cas = |names: &str| {
-            let mut hashes = names.split(',').map(Fingerprint::of);
+            let mut hashes = names.split(',').map(Fingerprint::digest);
             TrustedCas { current: hashes.next().unwrap(), previous: hashes.next() }
         };
         for (trusted, saved, expected) in [

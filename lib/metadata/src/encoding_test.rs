@@ -86,7 +86,7 @@ fn additions() -> Vec<MetadataCommand> {
     let put_key = |name: &str, role| {
         let key = Key { name: name.into(), role, created_ms: 1, expires_ms: Some(2) };
         ChangeRegistry(RegistryChange::PutKey {
-            fingerprint: Fingerprint::of(name),
+            fingerprint: Fingerprint::digest(name),
             key,
             replace: true,
         })
@@ -214,12 +214,12 @@ fn access_additions() -> Vec<MetadataCommand> {
     };
     let event = AuditEvent::new("series.delete", "up").with_tenant("shop");
     let record = AuditRecord { id: 1, time_ms: 2, actor, event, error: None };
-    let [current, previous] = ["new", "old"].map(Fingerprint::of);
+    let [current, previous] = ["new", "old"].map(Fingerprint::digest);
     let to = TrustedCas { current, previous: Some(previous) };
     vec![
         ChangeCa(CaChange::RotateCa { from: None, to }),
         ChangeCa(CaChange::ConfirmCa { key: "c".into(), ca: current }),
-        SignOut { user: Fingerprint::of("1"), now_ms: 3 },
+        SignOut { user: Fingerprint::digest("1"), now_ms: 3 },
         RecordAudit(record.clone()),
         Audited { record: Box::new(record), command: Box::new(Barrier) },
     ]

@@ -155,14 +155,14 @@ fn the_level_rises_once_all_cores_read_it_and_then_keeps_only_old_cores_out() {
 /// Adds a token that expires at the time 10.
 fn create_token(secret: &str, token: Token) -> MetadataCommand {
     CreateToken {
-        fingerprint: Fingerprint::of(secret),
+        fingerprint: Fingerprint::digest(secret),
         token: Token { expires_ms: 10, ..token },
         now_ms: 0,
     }
 }
 
 fn applicant(secret: &str, key: &str) -> Applicant {
-    let token = Fingerprint::of(secret);
+    let token = Fingerprint::digest(secret);
     Applicant {
         token,
         key: key.into(),

@@ -49,7 +49,7 @@ impl RestoredState {
 
     /// The membership with only the survivors. `in_use` is the membership that they have used so
     /// far, which may be older or newer than that of this state.
-    pub fn membership_of(&self, survivors: &Survivors, in_use: &Membership) -> Membership {
+    pub fn surviving_membership(&self, survivors: &Survivors, in_use: &Membership) -> Membership {
         let old = max_by_key(&self.metadata.membership, in_use, |membership| membership.version);
         let mut cores = in_use.cores.clone();
         cores.retain(|id, _| survivors.cores.contains(id));

@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn a_sign_out_still_holds_after_it_is_forgotten() {
-        let [first, second] = ["1", "2"].map(Fingerprint::of);
+        let [first, second] = ["1", "2"].map(Fingerprint::digest);
         let mut sign_outs = SignOuts::default();
         sign_outs.add(first, 100);
         sign_outs.add(first, 50);

@@ -122,7 +122,8 @@ impl RowCheck<'_> {
         }
         let Ok(labels) = Labels::decode(&mut Reader::new(encoded)) else { return false };
         // Metadata has no external labels.
-        let is_metadata = Metadata::of(&labels).is_some_and(|metadata| metadata.labels() == labels);
+        let is_metadata =
+            Metadata::from_labels(&labels).is_some_and(|metadata| metadata.labels() == labels);
         // An own metric about another tenant would raise the operator's alerts for that one.
         let is_about_scope = !tenant.is_system()
             || labels.get("tenant").is_none_or(|about| {

@@ -35,7 +35,7 @@ impl Metadata {
     }
 
     /// Reads the metadata from a series' labels. `None` if it is not a metadata series.
-    pub fn of(labels: &Labels) -> Option<Self> {
+    pub fn from_labels(labels: &Labels) -> Option<Self> {
         if labels.get(METRIC_NAME) != Some(Self::SERIES) {
             return None;
         }
@@ -62,8 +62,8 @@ mod tests {
             unit: unit.into(),
         };
         for metadata in [with_unit(""), with_unit("seconds")] {
-            assert_eq!(Metadata::of(&metadata.labels()), Some(metadata));
+            assert_eq!(Metadata::from_labels(&metadata.labels()), Some(metadata));
         }
-        assert_eq!(Metadata::of(&Labels::from_pairs([(METRIC_NAME, "up")])), None);
+        assert_eq!(Metadata::from_labels(&Labels::from_pairs([(METRIC_NAME, "up")])), None);
     }
 }

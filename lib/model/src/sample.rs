@@ -26,7 +26,7 @@ const BELOW_METRIC: u32 = 96;
 const LABELS_MASK: u128 = (1 << BELOW_METRIC) - 1;
 
 impl SeriesId {
-    pub fn of(tenant: &Tenant, labels: &Labels) -> Self {
+    pub fn from_labels(tenant: &Tenant, labels: &Labels) -> Self {
         let mut w = Writer::new();
         labels.encode(&mut w);
         SeriesId::from_encoded(&mut SeriesId::hasher(tenant), &w.into_bytes())
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn ids_are_pinned() {
         let up = Labels::from_pairs([("__name__", "up"), ("job", "tributary")]);
-        let id = SeriesId::of(&Tenant::default(), &up);
+        let id = SeriesId::from_labels(&Tenant::default(), &up);
         assert_eq!(format!("{id:?}"), PINNED);
     }
 
@@ -115,7 +115,7 @@ mod tests {
     fn the_series_of_a_metric_are_neighbours_and_spread_over_the_shards() {
         let instance_id = |number: u32| {
             let pairs = [("Zone", "a"), ("__name__", "up"), ("instance", &number.to_string())];
-            SeriesId::of(&Tenant::default(), &Labels::from_pairs(pairs))
+            SeriesId::from_labels(&Tenant::default(), &Labels::from_pairs(pairs))
         };
         let ids: Vec<_> = (0..100).map(instance_id).collect();
         assert!(ids.iter().all(|id| SeriesId::range_of("up").contains(id)));

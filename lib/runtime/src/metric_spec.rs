@@ -85,7 +85,7 @@ macro_rules! metrics {
 ///     Counter "queue_sent_total" ["queue"] by "signal" in ["traces", "logs"] => SENT;
 /// }
 ///
-/// assert_eq!(AGE.of(&["outbox"], 1.5).labels, [("queue", "outbox".to_owned())]);
+/// assert_eq!(AGE.with_value(&["outbox"], 1.5).labels, [("queue", "outbox".to_owned())]);
 /// ```
 #[macro_export]
 macro_rules! metric_specs {
@@ -160,7 +160,7 @@ impl MetricSpec {
 
     /// Creates a value of this counter or gauge from the values of its labels and a computed
     /// number.
-    pub fn of(&self, labels: &[&str], value: f64) -> Metric {
+    pub fn with_value(&self, labels: &[&str], value: f64) -> Metric {
         if self.kind == MetricKind::Counter {
             self.metric(labels, MetricValue::Counter(value))
         } else {

@@ -15,6 +15,6 @@ mod tokens;
 
 pub use learner::{NamesInUse, Proposal, propose};
 pub use matcher::{TemplateMatcher, with_route};
-pub use sample::{NameSample, SampleOfService};
+pub use sample::{NameSample, ServiceNameSample};
 pub use templates::{ServiceTemplates, Template, TemplateChanges, TemplateState};
 pub use tokens::{check_wildcards, has_id};

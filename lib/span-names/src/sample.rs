@@ -13,7 +13,7 @@ const ENTRY_BYTES: usize = 64;
 /// The sampled span names of one service. Names with and without a template are sampled separately,
 /// so the more templates there are, the more closely the remaining names are seen.
 #[derive(Clone, Debug, Default)]
-pub struct SampleOfService {
+pub struct ServiceNameSample {
     pub with_template: NameSample,
     pub without_template: NameSample,
 }
@@ -25,7 +25,7 @@ pub struct NameSample {
     halvings: u32,
 }
 
-impl SampleOfService {
+impl ServiceNameSample {
     /// A service's names count as growing if at least one in this many is new.
     const NAMES_PER_NEW_NAME: usize = 10;
 

@@ -45,7 +45,7 @@ pub use metric_selector::MetricSelector;
 pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
-    Answer, Cardinality, Completeness, Consensus, DeltaColumns, EntryContent, FieldValues,
+    Cardinality, CommandResponse, Completeness, Consensus, DeltaColumns, EntryContent, FieldValues,
     GroupHistory, LayoutHistory, LogEntry, Members, Precision, Projection, ReadBudget,
     ReadCounters, ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest,
     WindowVisitor,

@@ -155,11 +155,11 @@ impl StoreMetrics {
     ) -> Vec<Metric> {
         let mut metrics = self.read(&[]);
         metrics.extend([
-            FAILED_SHARDS.of(&[], failed_shards as f64),
-            LOG_BYTES.of(&[], log.bytes as f64),
-            LOG_LIVE_BYTES.of(&[], log.live_bytes as f64),
+            FAILED_SHARDS.with_value(&[], failed_shards as f64),
+            LOG_BYTES.with_value(&[], log.bytes as f64),
+            LOG_LIVE_BYTES.with_value(&[], log.live_bytes as f64),
             LOG_SECONDS.read(&[], log_seconds),
-            LOG_RECORDS_LOST.of(&[], log.lost_records as f64),
+            LOG_RECORDS_LOST.with_value(&[], log.lost_records as f64),
         ]);
         metrics
     }

@@ -264,7 +264,7 @@ impl Shards for StoreHandle {
         StoreHandle::propose(self, shard, message).await
     }
 
-    async fn propose_run(
+    async fn propose_batch_range(
         &self,
         shard: ShardId,
         batches: &[ProducerMessage],

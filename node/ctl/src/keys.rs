@@ -100,7 +100,7 @@ async fn create(args: CreateArgs) -> Result<()> {
         ..KeyInfo::default()
     };
     let request =
-        CreateKeyRequest { sha256: Fingerprint::of(&secret).to_string(), key: Some(info) };
+        CreateKeyRequest { sha256: Fingerprint::digest(&secret).to_string(), key: Some(info) };
     let changed = admin.call(async |core| core.create_key(request).await).await?;
     let shown = from_file.is_none().then_some(secret);
     match (admin.output, shown) {
@@ -156,7 +156,7 @@ async fn list(admin: AdminArgs) -> Result<()> {
 async fn recover(admin: AdminArgs) -> Result<()> {
     let key = new_key();
     let file = admin.data.join(OPERATOR_KEY_FILE);
-    let sha256 = Fingerprint::of(&key).to_string();
+    let sha256 = Fingerprint::digest(&key).to_string();
     let (node_key, credentials) = IdentityRecord::read(&admin.data)?;
     let proof = Some(node_key.prove("RecoverKey", &sha256)?);
     // An edge has no key of the CA, and the core says so.

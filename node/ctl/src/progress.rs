@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::time::{Instant, sleep};
 use tributary_admin_proto::StatusResponse;
-use tributary_admin_proto::json::given;
+use tributary_admin_proto::json::non_empty;
 
 use crate::client::{AdminArgs, Denied};
 use crate::table::{size, time};
@@ -65,7 +65,7 @@ pub(crate) async fn wait_until(
             size(backlog.bytes)
         );
         for core in &status.cores {
-            let state = core.phase().leaving().or(given(&core.problem).map(|_| "unreachable"));
+            let state = core.phase().leaving().or(non_empty(&core.problem).map(|_| "unreachable"));
             if let Some(state) = state {
                 line += &format!("; {} is {state}", core.name);
             }

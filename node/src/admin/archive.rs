@@ -52,7 +52,7 @@ impl Archive {
     pub(super) async fn describe(&self, cluster: &Cluster) -> Option<ServedArchive> {
         let files = [SCRIPT_PATH, ARCHIVE_PATH].map(|path| self.file(path));
         let hash = move || {
-            let [script, archive] = files.map(|file| std::fs::read(file).map(Fingerprint::of));
+            let [script, archive] = files.map(|file| std::fs::read(file).map(Fingerprint::digest));
             io::Result::Ok([script?, archive?])
         };
         let hashes =

@@ -33,7 +33,7 @@ pub(super) async fn start_backfill(
 
 fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatus {
     let group = &scheduled.group;
-    let rules = || group.rules.iter().filter_map(|rule| Some((rule, state.of(rule)?)));
+    let rules = || group.rules.iter().filter_map(|rule| Some((rule, state.for_rule(rule)?)));
     let alerts = |wanted| {
         rules()
             .flat_map(|(_, state)| &state.alerts)

@@ -177,10 +177,10 @@ fn observe(process: &Process, statuses: watch::Receiver<CopyStatus>, queue: Arc<
     process.registry().add(&[], move || {
         let status = observed.borrow();
         vec![
-            BYTES.of(&[], status.used_bytes as f64),
-            RUNNING.of(&[], status.core.is_some().into()),
-            NOTIFYING.of(&[], status.takeover.goes_on().into()),
-            DROPPED.of(&[], queue.dropped() as f64),
+            BYTES.with_value(&[], status.used_bytes as f64),
+            RUNNING.with_value(&[], status.core.is_some().into()),
+            NOTIFYING.with_value(&[], status.takeover.goes_on().into()),
+            DROPPED.with_value(&[], queue.dropped() as f64),
         ]
     });
     process.health().watch("local_copy", move || {

@@ -74,7 +74,8 @@ impl CoreProcess {
         if self.profile.has(Role::RuleLoader) {
             api = api.merge(load_files(&mut self.process, rules).await?);
         }
-        let (api, counts) = RequestCounts::of(api.map(|router| audited(router, self.cluster())));
+        let (api, counts) =
+            RequestCounts::instrument(api.map(|router| audited(router, self.cluster())));
         self.process.registry().add(&[], move || counts.collect());
         #[cfg(test)]
         self.api_table.extend(api.table());

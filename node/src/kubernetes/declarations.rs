@@ -109,7 +109,7 @@ impl Declarer {
             .with_context(|| format!("there is no Secret {secret_name} with the key {key}"))?;
         let value = String::from_utf8_lossy(value.trim_ascii());
         check_key(&value)?;
-        Ok(Fingerprint::of(&*value))
+        Ok(Fingerprint::digest(&*value))
     }
 
     /// Applies all declarations, and returns the problems. One faulty part does not keep the others

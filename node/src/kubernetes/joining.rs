@@ -19,7 +19,7 @@ use tracing::{error, info, warn};
 use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_control::Control;
 use tributary_identity::{JoinToken, NodeIdentity};
-use tributary_link::pki::{PeerName, TrustedCas, fingerprint_of};
+use tributary_link::pki::{PeerName, TrustedCas, certificate_fingerprint};
 use tributary_model::EdgeScope;
 use tributary_raft::Cluster;
 use tributary_runtime::Budget;
@@ -59,7 +59,7 @@ pub(crate) async fn first_start(
                         "the ConfigMap {name} shows that the cluster exists, so this core joins it. If all its volumes are gone, delete that ConfigMap and this pod to bootstrap or restore a cluster"
                     );
                 }
-                let ca = fingerprint_of(&ca)
+                let ca = certificate_fingerprint(&ca)
                     .with_context(|| format!("the ConfigMap {name} has no certificate"))?;
                 return Ok(FirstStart::Join(JoinToken { ca, secret }));
             }

@@ -285,7 +285,9 @@ mod tests {
             for tenant in 0..tenants {
                 registry.add(&[("tenant", &tenant.to_string())], || {
                     let kinds = [(MetricKind::Gauge, "bytes"), (MetricKind::Counter, "total")];
-                    kinds.map(|(kind, name)| MetricSpec::new(kind, name, "").of(&[], 1.0)).into()
+                    kinds
+                        .map(|(kind, name)| MetricSpec::new(kind, name, "").with_value(&[], 1.0))
+                        .into()
                 });
             }
             // One sample is `up`.

@@ -182,7 +182,7 @@ mod tests {
         let certificates_of = |ca: &CertificateAuthority| {
             let own = ca.server_certificate(&name, &key.public(), &[], now_ms).unwrap();
             let certificates = Arc::<ServerCertificates>::default();
-            certificates.set_of_cluster(&(own + &ca.certificate), &key.pem()).unwrap();
+            certificates.set_cluster_certificate(&(own + &ca.certificate), &key.pem()).unwrap();
             certificates
         };
 

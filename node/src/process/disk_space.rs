@@ -101,7 +101,10 @@ impl DiskMeter {
 }
 
 pub(super) fn collect(space: DiskSpace) -> Vec<Metric> {
-    vec![FREE.of(&[], space.free_bytes as f64), SIZE.of(&[], space.size_bytes as f64)]
+    vec![
+        FREE.with_value(&[], space.free_bytes as f64),
+        SIZE.with_value(&[], space.size_bytes as f64),
+    ]
 }
 
 fn resize(path: &Path, bytes: u64) -> io::Result<()> {

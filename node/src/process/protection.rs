@@ -119,7 +119,9 @@ pub(super) fn follow_files(
         Ok([text(&files.cert_file)?, text(&files.key_file)?])
     };
     let set = move |[chain, key]: &[String; 2]| {
-        certificates.set_of_files(chain, key).context("the files of listen.tls are not valid")
+        certificates
+            .set_file_certificate(chain, key)
+            .context("the files of listen.tls are not valid")
     };
     let mut in_use = read()?;
     set(&in_use)?;

@@ -94,7 +94,9 @@ pub(crate) fn collect(components: &[Metric], budgets: &Budgets, disk: &RealDisk)
     for (spec, values) in
         [(BYTES, in_use), (BUDGET_BYTES, consumer_budgets), (LIMIT_BYTES, limits.to_vec())]
     {
-        metrics.extend(values.into_iter().map(|(label, bytes)| spec.of(&[label], bytes as f64)));
+        metrics.extend(
+            values.into_iter().map(|(label, bytes)| spec.with_value(&[label], bytes as f64)),
+        );
     }
     metrics
 }
@@ -153,7 +155,8 @@ mod tests {
 
     #[test]
     fn consumers_add_up_to_the_resident_memory() {
-        let gauge = |name, bytes| MetricSpec::new(MetricKind::Gauge, name, "").of(&[], bytes);
+        let gauge =
+            |name, bytes| MetricSpec::new(MetricKind::Gauge, name, "").with_value(&[], bytes);
         let components = [
             gauge("tributary_edge_label_sets_bytes", 10.0),
             gauge("tributary_edge_label_sets_bytes", 5.0),

@@ -58,5 +58,5 @@ pub fn metrics_route(registry: Registry) -> Routes {
 }
 
 pub fn build_info() -> Vec<Metric> {
-    vec![BUILD_INFO.of(&[env!("CARGO_PKG_VERSION")], 1.0)]
+    vec![BUILD_INFO.with_value(&[env!("CARGO_PKG_VERSION")], 1.0)]
 }

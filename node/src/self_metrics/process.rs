@@ -28,7 +28,8 @@ pub fn process() -> Vec<Metric> {
         (THREADS, status.threads),
         (OPEN_FDS, open_files()),
     ];
-    let counts = counts.into_iter().filter_map(|(spec, count)| Some(spec.of(&[], count? as f64)));
-    let cpu = process_cpu_seconds().map(|seconds| CPU_SECONDS.of(&[], seconds));
+    let counts =
+        counts.into_iter().filter_map(|(spec, count)| Some(spec.with_value(&[], count? as f64)));
+    let cpu = process_cpu_seconds().map(|seconds| CPU_SECONDS.with_value(&[], seconds));
     cpu.into_iter().chain(counts).collect()
 }

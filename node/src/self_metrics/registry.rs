@@ -77,7 +77,7 @@ mod tests {
         let registry = Registry::default();
         for edge in ["local", "demo"] {
             let spec = MetricSpec::new(MetricKind::Counter, "spans", "Spans.");
-            registry.add(&[("edge", edge)], move || vec![spec.of(&[], 0.0)]);
+            registry.add(&[("edge", edge)], move || vec![spec.with_value(&[], 0.0)]);
         }
         let found = registry.collect();
         assert_eq!(found[0].labels, [("edge", "local".to_owned())]);

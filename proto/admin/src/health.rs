@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use ts_rs::TS;
 
-use crate::json::{given, name};
+use crate::json::{name, non_empty};
 use crate::{CoreStatus, FaultyLink, LossStatus, ShardStatus, StatusResponse};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
@@ -77,7 +77,7 @@ impl StatusResponse {
                 let mut ends = [name(self, &core.node), name(self, to)];
                 ends.sort_unstable();
                 let known = links.entry(ends).or_default();
-                *known = known.or(given(relay).map(|relay| name(self, relay)));
+                *known = known.or(non_empty(relay).map(|relay| name(self, relay)));
             }
         }
         links.into_iter().map(|([first, second], relay)| (first, second, relay)).collect()
@@ -99,7 +99,7 @@ impl ShardStatus {
     /// Why the Raft group accepts no writes, if it accepts none.
     pub fn write_problem(&self) -> Option<&str> {
         if !self.leader.is_empty() {
-            return given(&self.refusal);
+            return non_empty(&self.refusal);
         }
         Some(if self.shortage.is_empty() { "there is no leader" } else { &self.shortage })
     }
@@ -137,7 +137,7 @@ impl ClusterHealth {
         if let Some(state) = core.phase().leaving().or((!core.is_up).then_some("unreachable")) {
             self.add(HealthLevel::Degraded, format!("The core {} is {state}.", core.name));
         }
-        if let Some(cause) = given(&core.slow_cause) {
+        if let Some(cause) = non_empty(&core.slow_cause) {
             let part = if cause == "cpu" { "process" } else { cause };
             let problem = format!("The {part} of {} is much slower than the others.", core.name);
             self.add(HealthLevel::Degraded, problem);

@@ -173,7 +173,7 @@ pub fn status_to_json(status: &StatusResponse) -> ClusterSummary<'_> {
         version: &status.version,
         level: status.level,
         node: &status.node,
-        evaluator: given(&status.evaluator).map(|node| name(status, node)),
+        evaluator: non_empty(&status.evaluator).map(|node| name(status, node)),
         health: status.health(),
         warnings: &status.warnings,
         cores: cores_to_json(status),
@@ -205,7 +205,7 @@ pub fn cores_to_json<'a>(status: &'a StatusResponse) -> Vec<CoreSummary<'a>> {
         let round_trips =
             core.round_trips_us.iter().map(|(to, us)| (name(status, to), *us as f64 / 1000.0));
         let faulty_links = core.faulty_links.iter().map(|FaultyLink { to, relay }| {
-            (name(status, to), given(relay).map(|relay| name(status, relay)))
+            (name(status, to), non_empty(relay).map(|relay| name(status, relay)))
         });
         CoreSummary {
             node: &core.node,
@@ -219,11 +219,11 @@ pub fn cores_to_json<'a>(status: &'a StatusResponse) -> Vec<CoreSummary<'a>> {
             newest_level: core.newest_level,
             round_trips_ms: round_trips.collect(),
             leaving: core.phase().leaving(),
-            problem: given(&core.problem),
+            problem: non_empty(&core.problem),
             disk: core.disk.map(disk_to_json),
             clock_offset_ms: core.clock_offset_ms,
             disk_latency_ms: core.disk_latency_us.map(|us| us as f64 / 1000.0),
-            slow_cause: given(&core.slow_cause),
+            slow_cause: non_empty(&core.slow_cause),
             faulty_links: faulty_links.collect(),
             reverted: core.is_reverted,
         }
@@ -237,14 +237,14 @@ fn disk_to_json(disk: DiskStatus) -> DiskSummary {
 }
 
 /// The text, or `None` if it is empty, which is how protobuf leaves out a string.
-pub fn given(text: &str) -> Option<&str> {
+pub fn non_empty(text: &str) -> Option<&str> {
     if text.is_empty() { None } else { Some(text) }
 }
 
 /// The name of a core, or its id if it is unknown.
 pub fn name<'a>(status: &'a StatusResponse, node: &'a str) -> &'a str {
     let core = status.cores.iter().find(|core| core.node == node);
-    core.and_then(|core| given(&core.name)).unwrap_or(node)
+    core.and_then(|core| non_empty(&core.name)).unwrap_or(node)
 }
 
 pub fn shards_to_json<'a>(status: &'a StatusResponse) -> Vec<ShardSummary<'a>> {
@@ -253,15 +253,15 @@ pub fn shards_to_json<'a>(status: &'a StatusResponse) -> Vec<ShardSummary<'a>> {
         name: name(status, &replica.node),
         entries: replica.entries,
         current: replica.is_current,
-        failure: given(&replica.failure),
+        failure: non_empty(&replica.failure),
     };
     let shard = |shard: &'a ShardStatus| ShardSummary {
         shard: shard.shard,
-        leader: given(&shard.leader).map(|leader| name(status, leader)),
+        leader: non_empty(&shard.leader).map(|leader| name(status, leader)),
         entries: shard.entries,
         complete_to_ms: shard.complete_to_ms,
-        failure: given(&shard.failure),
-        shortage: given(&shard.shortage),
+        failure: non_empty(&shard.failure),
+        shortage: non_empty(&shard.shortage),
         write_problem: shard.write_problem(),
         moving: shard.is_moving,
         diverged: shard.has_diverged,

@@ -8,7 +8,7 @@ use openraft::vote::leader_id_adv::LeaderId;
 use openraft::{EmptyNode, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
 use tributary_metadata::is_quorum;
-use tributary_store::{Answer, Leader, LogPosition};
+use tributary_store::{CommandResponse, Leader, LogPosition};
 use tributary_wal::streams::MetadataKey;
 
 use crate::adapter::supervised_runtime::SupervisedRuntime;
@@ -49,7 +49,7 @@ impl fmt::Display for Proposal {
 }
 
 /// The response of a shard to each command of an entry.
-pub(crate) type Response = Vec<Answer>;
+pub(crate) type Response = Vec<CommandResponse>;
 
 pub(crate) type Entry = <TypeConfig as openraft::RaftTypeConfig>::Entry;
 pub(crate) type LogId = openraft::LogId<LeaderId<u64, u64>>;

@@ -45,7 +45,7 @@ impl Cluster {
     ) -> Result<(), ReplicationError> {
         let node = self.node.clone();
         let file = node.file.clone().ok_or(ReplicationError::NoReplica(RaftGroupId::METADATA))?;
-        let membership = state.membership_of(survivors, &self.membership());
+        let membership = state.surviving_membership(survivors, &self.membership());
         let encoded = state.encode();
         // The task continues if the operator gives up, so that the restart follows the write.
         let written = tokio::spawn(async move {

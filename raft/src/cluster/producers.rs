@@ -51,7 +51,7 @@ impl Shards for Cluster {
         Ok(ack)
     }
 
-    async fn propose_run(
+    async fn propose_batch_range(
         &self,
         shard: ShardId,
         batches: &[ProducerMessage],

@@ -136,8 +136,9 @@ impl RaftNode {
     pub(crate) fn backed_up(&self, shard: ShardId, timeline: Timeline) -> Option<u64> {
         let has_backup =
             !self.options.backup_url.is_empty() || self.membership().backup_url().is_some();
-        has_backup
-            .then(|| self.state().backup.of(shard.0, timeline).map_or(0, |backup| backup.entries))
+        has_backup.then(|| {
+            self.state().backup.for_shard(shard.0, timeline).map_or(0, |backup| backup.entries)
+        })
     }
 
     /// How long another core may be silent before it counts as down. An overloaded core allows

@@ -92,30 +92,35 @@ impl ReplicationMetrics {
         let bytes_to_copy: u64 = shards.iter().map(|shard| shard.bytes_to_copy.get()).sum();
         let mut metrics = self.read(&[]);
         metrics.extend([
-            UNDER_REPLICATED.of(&[], shards.iter().filter(is_short).count() as f64),
-            WITHOUT_LEADER.of(&[], shards.iter().filter(has_no_leader).count() as f64),
-            LED.of(&[], led as f64),
-            LAG.of(&[], lag.max().unwrap_or(0) as f64),
-            BYTES_TO_COPY.of(&[], bytes_to_copy as f64),
+            UNDER_REPLICATED.with_value(&[], shards.iter().filter(is_short).count() as f64),
+            WITHOUT_LEADER.with_value(&[], shards.iter().filter(has_no_leader).count() as f64),
+            LED.with_value(&[], led as f64),
+            LAG.with_value(&[], lag.max().unwrap_or(0) as f64),
+            BYTES_TO_COPY.with_value(&[], bytes_to_copy as f64),
         ]);
-        metrics.extend(others.map(|(id, core)| CORE_UP.of(&[&core.name], node.is_up(id).into())));
+        metrics.extend(
+            others.map(|(id, core)| CORE_UP.with_value(&[&core.name], node.is_up(id).into())),
+        );
         for (id, core) in membership.staying() {
             let name = core.name.as_str();
             metrics.extend(
-                node.peer(id).map(|peer| LINK_FAULTY.of(&[name], peer.has_faulty_link().into())),
+                node.peer(id)
+                    .map(|peer| LINK_FAULTY.with_value(&[name], peer.has_faulty_link().into())),
             );
             let Some(condition) = node.condition_of(id) else { continue };
             let was_reverted = id == node.id && node.progress.was_reverted_lately();
-            metrics.push(REVERTED.of(&[name], (condition.is_reverted || was_reverted).into()));
+            metrics
+                .push(REVERTED.with_value(&[name], (condition.is_reverted || was_reverted).into()));
             for cause in [SlowCause::Cpu, SlowCause::Disk, SlowCause::Network] {
-                metrics
-                    .push(SLOW.of(&[name, cause.label()], (condition.slow_cause == cause).into()));
+                metrics.push(
+                    SLOW.with_value(&[name, cause.label()], (condition.slow_cause == cause).into()),
+                );
             }
         }
         for (kind, Requests { count, bulk_bytes }) in requests {
-            metrics.push(REQUESTS.of(&[kind], count as f64));
+            metrics.push(REQUESTS.with_value(&[kind], count as f64));
             if bulk_bytes > 0 {
-                metrics.push(REQUEST_BYTES.of(&[kind], bulk_bytes as f64));
+                metrics.push(REQUEST_BYTES.with_value(&[kind], bulk_bytes as f64));
             }
         }
         metrics

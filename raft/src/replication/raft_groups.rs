@@ -19,7 +19,7 @@ use tributary_metadata::{
 use tributary_proto::link::{Delete, ShardProgress};
 use tributary_proto::{ProposeError, ShardId};
 use tributary_runtime::{Metric, NamedBudget};
-use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replica};
+use tributary_store::{CommandResponse, Consensus, DeleteRequest, EntryId, Options, Replica};
 use tributary_wal::MAX_RECORD_BYTES;
 
 use crate::adapter::local_replica::LocalReplica;
@@ -244,7 +244,11 @@ async fn eventually<F: Future<Output = Result<(), ChangeError>>>(
 
 #[async_trait]
 impl Consensus for RaftGroups {
-    async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError> {
+    async fn propose(
+        &self,
+        shard: ShardId,
+        commands: Bytes,
+    ) -> Result<Vec<CommandResponse>, ProposeError> {
         if commands.len() > self.max_entry_bytes {
             let bytes = commands.len();
             let most = self.max_entry_bytes;
@@ -282,7 +286,7 @@ impl Consensus for RaftGroups {
         timeout(PROPOSE_TIMEOUT, caught_up).await.unwrap_or_else(|_| Err(unavailable(shard, LAGS)))
     }
 
-    async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer {
+    async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> CommandResponse {
         let encoded = Bytes::from(request.encode());
         let mut answer = Err(unavailable(shard, "no other core has a replica"));
         for core in self.for_shard(shard).other_holders() {

@@ -70,7 +70,7 @@ impl Cores {
         loop {
             let secret = new_secret();
             let request = CreateTokenRequest {
-                sha256: Fingerprint::of(&secret).to_string(),
+                sha256: Fingerprint::digest(&secret).to_string(),
                 token: Some(token.clone()),
             };
             if let Some(Ok(_)) =

@@ -171,6 +171,6 @@ impl MetricsOracle {
 
 impl SentDelta {
     fn key(&self) -> (String, WindowEnd) {
-        (self.queue.clone(), WindowEnd::of(self.time_ms as u64 * 1_000_000))
+        (self.queue.clone(), WindowEnd::containing(self.time_ms as u64 * 1_000_000))
     }
 }

@@ -112,7 +112,7 @@ impl Oracle {
         // they were accepted before the producer could have flushed the window. The shard of a
         // span that may overflow is not known.
         for span in &mut request.spans {
-            span.is_covered = at.furthest_ms < WindowEnd::of(span.end_ns).0 + at.grace_ms
+            span.is_covered = at.furthest_ms < WindowEnd::containing(span.end_ns).0 + at.grace_ms
                 && at.known.contains_key(&span.shard)
                 && span.series.tenant != CROWDED;
         }
@@ -141,7 +141,8 @@ impl Oracle {
         self.tally(|request, span| {
             let (least, _) = request.may_count(self.fate(request));
             let shard = (span.series.tenant != CROWDED).then_some(span.shard);
-            let period_ms = request.sent_ms..=request.acked_ms.max(WindowEnd::of(span.end_ns).0);
+            let period_ms =
+                request.sent_ms..=request.acked_ms.max(WindowEnd::containing(span.end_ns).0);
             let is_accepted = !span.is_borderline || request.takes_borderline() == Some(true);
             if is_accepted && is_due(&span.series.region, shard, period_ms) { least } else { 0 }
         })
@@ -157,7 +158,7 @@ impl Oracle {
         self.tally(|_, span| {
             let is_covered = span.is_covered
                 && span.shard == shard
-                && WindowEnd::of(span.end_ns).0 <= complete_to_ms;
+                && WindowEnd::containing(span.end_ns).0 <= complete_to_ms;
             u64::from(is_covered)
         })
     }

@@ -97,7 +97,7 @@ impl Request {
         Request {
             borderline: borderline.map(|span| Arc::clone(&span.series)),
             marker: series_of(&sent.tenant, &sent.marker.groups(region)[0].0),
-            marker_window_ms: WindowEnd::of(sent.marker.end_ns).0,
+            marker_window_ms: WindowEnd::containing(sent.marker.end_ns).0,
             sent_ms: now_ms(),
             acked_ms: now_ms(),
             awaited_in: Vec::new(),

@@ -25,7 +25,7 @@ pub(super) async fn change(world: &World) -> Result<(), Violation> {
     let (entry, adds) = match existing {
         Some(entry) if one_in(2) => (entry, false),
         _ if one_in(3) => (Entry::Tenant(Tenant::new(&name).expect("a valid name")), true),
-        _ => (Entry::Key(Fingerprint::of(name)), true),
+        _ => (Entry::Key(Fingerprint::digest(name)), true),
     };
     world.promised.borrow_mut().remove(&entry);
     let response = world.cores.call(|core| apply(core, entry.clone(), adds)).await;

@@ -40,7 +40,7 @@ pub(super) async fn race(world: &World) -> Result<(), Violation> {
         .await
         .secret;
     if kind == Token::Revoked {
-        let id = format!("{:.12}", Fingerprint::of(&secret).to_string());
+        let id = format!("{:.12}", Fingerprint::digest(&secret).to_string());
         match world.cores.call(|core| async move { core.control.tokens.revoke(&id).await }).await {
             Some(Ok(())) => {}
             Some(Err(error @ ControlError::UnknownToken(_))) => {
@@ -84,7 +84,7 @@ async fn join(
         proof: key.prove("Join", secret).ok(),
         secret: secret.into(),
         is_core,
-        wanted_name: format!("guest-{:.6}", Fingerprint::of(secret).to_string()),
+        wanted_name: format!("guest-{:.6}", Fingerprint::digest(secret).to_string()),
         ..JoinRequest::default()
     };
     world.cores.call(|core| async move { core.control.registrations.join(request).await }).await

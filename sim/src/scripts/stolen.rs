@@ -266,7 +266,7 @@ impl<'a> Thief<'a> {
         let external = Labels::from_pairs([("region", region())]);
         let group = Group { service: "cart".into(), external, ..Group::default() };
         let labels = temperature(region());
-        let id = SeriesId::of(&tenant, &labels);
+        let id = SeriesId::from_labels(&tenant, &labels);
         let layout = Layout::default();
         let mut writer = BatchWriter::new(1);
         let mut w = codec::Writer::new();

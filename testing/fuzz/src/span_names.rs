@@ -4,7 +4,7 @@
 //! with another number for each `\x01` and another word for each `\x02`.
 
 use tributary_span_names::{
-    NamesInUse, SampleOfService, ServiceTemplates, TemplateMatcher, check_wildcards, propose,
+    NamesInUse, ServiceNameSample, ServiceTemplates, TemplateMatcher, check_wildcards, propose,
     with_route,
 };
 
@@ -12,7 +12,7 @@ const FREE_BYTES: usize = 16 << 10;
 
 pub fn check(data: &[u8]) {
     let text = String::from_utf8_lossy(&data[..data.len().min(2048)]);
-    let mut sample = SampleOfService::default();
+    let mut sample = ServiceNameSample::default();
     for line in text.lines() {
         let _ = (check_wildcards(line), with_route(line, "/"));
         for number in 0..64u8 {

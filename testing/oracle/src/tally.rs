@@ -14,7 +14,7 @@ pub struct WindowEnd(pub i64);
 
 impl WindowEnd {
     /// The window in which a span ends. A window includes its start and excludes its end.
-    pub fn of(end_ns: u64) -> Self {
+    pub fn containing(end_ns: u64) -> Self {
         WindowEnd(((end_ns / 1_000_000) as i64 / WINDOW_MS + 1) * WINDOW_MS)
     }
 }
@@ -28,7 +28,7 @@ pub struct Tally<G> {
 
 impl<G: Clone + Debug + Ord> Tally<G> {
     pub fn add_span(&mut self, group: G, end_ns: u64, duration_ns: u64) {
-        self.entry(group, WindowEnd::of(end_ns)).observe(duration_ns, &*BOUNDS_NS);
+        self.entry(group, WindowEnd::containing(end_ns)).observe(duration_ns, &*BOUNDS_NS);
     }
 
     pub fn add(&mut self, group: G, end: WindowEnd, delta: &Delta) {
@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn a_span_that_ends_on_a_boundary_belongs_to_the_window_that_begins_there() {
-        assert_eq!(WindowEnd::of(19_999_999_999), WindowEnd(20_000));
-        assert_eq!(WindowEnd::of(20_000_000_000), WindowEnd(30_000));
+        assert_eq!(WindowEnd::containing(19_999_999_999), WindowEnd(20_000));
+        assert_eq!(WindowEnd::containing(20_000_000_000), WindowEnd(30_000));
     }
 
     #[test]

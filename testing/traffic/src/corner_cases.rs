@@ -138,7 +138,7 @@ impl Drawn {
         let duration_ns = draw_duration(rng);
         self.deltas.push((
             group,
-            WindowEnd::of(end_ns),
+            WindowEnd::containing(end_ns),
             Delta::from_duration(duration_ns.unwrap_or(0)),
         ));
         group_span(groups, group, end_ns, duration_ns, rng)
@@ -221,7 +221,7 @@ mod tests {
             for (span, (group, end, delta)) in counted.iter().zip(&drawn.deltas) {
                 let took = span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano);
                 assert_eq!(*delta, Delta::from_duration(took));
-                assert_eq!(*end, WindowEnd::of(span.end_time_unix_nano));
+                assert_eq!(*end, WindowEnd::containing(span.end_time_unix_nano));
                 assert_eq!(span.name, groups.series(*group).name);
             }
         }

@@ -98,7 +98,7 @@ async fn explain(
     let reader = reader(api, matchers).await?;
     let records = api.storage().rules.incidents(api.tenant());
     let explanation =
-        tributary_incidents::explain(&reader, service, (period, offset_ms), &records).await?;
+        tributary_incidents::explain(&reader, service, period, offset_ms, &records).await?;
     Ok((explanation, reader.into_warnings()))
 }
 

@@ -1,7 +1,7 @@
 //! `query_exemplars`: the exemplars of all series that a query selects.
 
 use axum::response::Response;
-use tributary_query::json::ExemplarsOf;
+use tributary_query::json::ExemplarsJson;
 use tributary_query::selectors;
 use tributary_query::source::{ExemplarSet, Selection};
 
@@ -34,5 +34,10 @@ pub(crate) async fn query(api: TenantApi, parameters: Parameters) -> Result<Resp
     // Several selectors may match the same series.
     series.sort_by(|a, b| a.labels.cmp(&b.labels));
     series.dedup_by(|a, b| a.labels == b.labels);
-    Ok(success_list(series, |series, out| write_json(&ExemplarsOf(series), out), &warnings, &infos))
+    Ok(success_list(
+        series,
+        |series, out| write_json(&ExemplarsJson(series), out),
+        &warnings,
+        &infos,
+    ))
 }

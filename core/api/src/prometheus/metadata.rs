@@ -57,8 +57,11 @@ pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
         .flat_map(Naming::metadata)
         .filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));
     let mut by_metric = BTreeMap::<String, Vec<MetadataEntry>>::new();
-    let mut known: BTreeSet<_> =
-        listing.into_series().into_iter().filter_map(|labels| Metadata::of(&labels)).collect();
+    let mut known: BTreeSet<_> = listing
+        .into_series()
+        .into_iter()
+        .filter_map(|labels| Metadata::from_labels(&labels))
+        .collect();
     known.extend(span_metadata);
     for Metadata { metric, kind, help, unit } in known {
         if limit > 0 && by_metric.len() == limit && !by_metric.contains_key(&metric) {

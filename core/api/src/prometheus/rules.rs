@@ -41,7 +41,7 @@ pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Resp
 pub(crate) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
     let groups = api.storage().rules.groups(api.tenant());
     let rules = groups.iter().flat_map(|status| {
-        status.scheduled.group.rules.iter().filter_map(|rule| status.state.of(rule))
+        status.scheduled.group.rules.iter().filter_map(|rule| status.state.for_rule(rule))
     });
     success(
         AlertList { alerts: rules.flat_map(|rule| &rule.alerts).filter_map(alert).collect() },
@@ -109,7 +109,7 @@ impl<'a> Filter<'a> {
             self.is_named("file[]", &scheduled.file) && self.is_named("rule_group[]", &group.name);
         let rules = group.rules.iter().filter(|rule| is_named && self.passes(rule));
         let rules: Vec<_> = rules
-            .map(|rule| self.rule(rule, state.of(rule), &evaluated, group.is_silent))
+            .map(|rule| self.rule(rule, state.for_rule(rule), &evaluated, group.is_silent))
             .collect();
         if rules.is_empty() {
             return None;

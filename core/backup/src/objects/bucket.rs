@@ -181,7 +181,8 @@ impl Bucket {
     }
 
     pub(crate) async fn table(&self, name: TableName) -> Result<Bytes> {
-        let is_intact = |bytes: &Bytes| FileSum::of(String::new(), bytes).hash == name.hash;
+        let is_intact =
+            |bytes: &Bytes| FileSum::from_content(String::new(), bytes).hash == name.hash;
         self.read(name, |bytes| is_intact(&bytes).then_some(bytes)).await
     }
 

@@ -57,7 +57,7 @@ impl EncryptionKeys {
     pub(crate) fn decrypt(&self, name: &str, object: &[u8]) -> Result<Vec<u8>> {
         let damaged = || BackupError::damaged(name);
         let intact =
-            object.split_last_chunk().filter(|(rest, hash)| Fingerprint::of(rest).0 == **hash);
+            object.split_last_chunk().filter(|(rest, hash)| Fingerprint::digest(rest).0 == **hash);
         let parts = intact.and_then(|(rest, _)| rest.split_at_checked(FINGERPRINT_BYTES));
         let (fingerprint, encrypted) = parts.ok_or_else(damaged)?;
         self.find(&fingerprint.escape_ascii().to_string())?
@@ -68,7 +68,7 @@ impl EncryptionKeys {
 
 pub(super) fn encrypt(key: &Cipher, name: &str, content: Vec<u8>) -> Bytes {
     let mut object = [key.fingerprint.as_bytes(), &key.encrypt(name, content)].concat();
-    object.extend(Fingerprint::of(&object).0);
+    object.extend(Fingerprint::digest(&object).0);
     object.into()
 }
 

@@ -115,7 +115,7 @@ impl LogUploads {
         for shard in uploader.shards() {
             let Some(log) = uploader.cluster.applied_log(shard) else { continue };
             // Entries are of no use without tables in front of them.
-            let Some(uploaded) = state.backup.of(shard.0, log.timeline) else { continue };
+            let Some(uploaded) = state.backup.for_shard(shard.0, log.timeline) else { continue };
             let first = uploaded.entries;
             let same = before.get(&shard).filter(|(entries, _)| *entries == first);
             let rounds = same.map_or(0, |(_, rounds)| rounds + 1);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_access::stored::Stored;
-use tributary_link::pki::fingerprint_of;
+use tributary_link::pki::certificate_fingerprint;
 use tributary_metadata::{BackupChange, ClusterMetadata, RuleStates};
 
 use super::uploader::Uploader;
@@ -79,7 +79,7 @@ impl MetadataUploads {
         let name =
             StateName { folder: METADATA, generation: metadata.membership.generation, time_ms };
         bucket.put_state(name, &key, metadata_object::encode(&metadata, ca.as_ref())).await?;
-        let ca = ca.and_then(|ca| fingerprint_of(&ca.certificate));
+        let ca = ca.and_then(|ca| certificate_fingerprint(&ca.certificate));
         let uploaded = BackupChange::MetadataUploaded { ca, key: key.fingerprint, now_ms: time_ms };
         uploader.confirm(id, uploaded).await?;
         self.metadata = Some(metadata);

@@ -68,7 +68,7 @@ fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
     let log = cluster
         .applied_log(shard)
         .filter(|log| log.timeline == state.membership.timeline_of(shard.0))?;
-    let is_due = match state.backup.of(shard.0, log.timeline) {
+    let is_due = match state.backup.for_shard(shard.0, log.timeline) {
         // Nothing can be restored without the cluster metadata.
         _ if state.backup.metadata_ms == 0 => false,
         None => log.leads,
@@ -117,7 +117,8 @@ async fn upload(
     }
     upload_files(uploader, &stored, &manifest, export).await?;
     // No later log object gets a time before the recorded one, even if this clock is ahead.
-    let recorded_ms = backup.of(shard.0, timeline).map_or(began_ms, |known| known.complete_ms);
+    let recorded_ms =
+        backup.for_shard(shard.0, timeline).map_or(began_ms, |known| known.complete_ms);
     let log_from_ms = (began_ms.min(recorded_ms) - MAX_CLOCK_OFFSET_MS).max(0);
     let name = ManifestName { shard, timeline, time_ms, entries: part.entries, log_from_ms };
     bucket.create(name, manifest.text().into()).await?;
@@ -180,7 +181,7 @@ async fn upload_files(
                 }
                 let content = content
                     .await?
-                    .filter(|content| FileSum::of(file.name.clone(), content) == file);
+                    .filter(|content| FileSum::from_content(file.name.clone(), content) == file);
                 uploader
                     .bucket
                     .create(name, content.ok_or_else(|| BackupError::damaged(file.name))?)

@@ -24,17 +24,20 @@ pub(super) fn collect(counts: &Counts, registry: &TenantRegistry, naming: &Namin
     let mut metrics = Vec::new();
     for (tenant, spec) in &registry.tenants {
         let limits = spec.limits.by_name();
-        metrics
-            .extend(limits.map(|(name, limit)| LIMIT.of(&[tenant.as_str(), name], limit as f64)));
+        metrics.extend(
+            limits.map(|(name, limit)| LIMIT.with_value(&[tenant.as_str(), name], limit as f64)),
+        );
     }
     for (name, counts) in counts {
         let Ok(tenant) = Tenant::new(name) else { continue };
-        metrics.push(GROUPS.of(&[name], counts.limited() as f64));
+        metrics.push(GROUPS.with_value(&[name], counts.limited() as f64));
         let mut ratios = ratios(&tenant, counts, registry);
         ratios.retain(|ratio| ratio.used >= MIN_RATIO);
         ratios.sort_by(|a, b| b.used.total_cmp(&a.used));
         for Ratio { limit, service, label, used } in ratios.into_iter().take(MAX_RATIOS_OF_TENANT) {
-            metrics.push(RATIO.of(&[name, limit, service, &naming.label(label.field())], used));
+            metrics.push(
+                RATIO.with_value(&[name, limit, service, &naming.label(label.field())], used),
+            );
         }
     }
     metrics

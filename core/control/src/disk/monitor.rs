@@ -76,7 +76,7 @@ impl DiskMonitor {
 
     pub(crate) fn metric(&self) -> Option<Metric> {
         let days = self.status()?.full_in_days?;
-        Some(REMAINING.of(&[], f64::from(days) * 86_400.0))
+        Some(REMAINING.with_value(&[], f64::from(days) * 86_400.0))
     }
 
     pub(crate) async fn run(&self) -> Infallible {

@@ -46,16 +46,17 @@ impl NodeMetrics<'_> {
         let now_ms = self.cluster.now_ms();
         let lags = edge_lags_ms(self.cluster).into_iter();
         let mut metrics: Vec<_> = lags
-            .map(|((name, region), ms)| EDGE_LAG.of(&[&name, &region], ms as f64 / 1000.0))
+            .map(|((name, region), ms)| EDGE_LAG.with_value(&[&name, &region], ms as f64 / 1000.0))
             .collect();
         metrics.extend(self.clock_offsets());
         metrics.extend(self.edge_clock_offsets());
         let deletion_lag_s = self.cluster.deletion_ms().map(|time_ms| (now_ms - time_ms) / 1000);
-        metrics.extend(deletion_lag_s.map(|lag_s| DELETION_LAG.of(&[], lag_s as f64)));
-        metrics.push(DIVERGED.of(&[], self.status.diverged_raft_groups() as f64));
+        metrics.extend(deletion_lag_s.map(|lag_s| DELETION_LAG.with_value(&[], lag_s as f64)));
+        metrics.push(DIVERGED.with_value(&[], self.status.diverged_raft_groups() as f64));
         metrics.extend(self.installations(now_ms));
-        metrics
-            .push(LOSSES.of(&[], self.cluster.metadata().losses.unacknowledged().count() as f64));
+        metrics.push(
+            LOSSES.with_value(&[], self.cluster.metadata().losses.unacknowledged().count() as f64),
+        );
         metrics
     }
 
@@ -66,7 +67,7 @@ impl NodeMetrics<'_> {
         let others = membership.staying().filter(|(id, _)| *id != cluster.id());
         let offsets = others.filter_map(|(id, core)| {
             let offset_ms = offset_ms(id)?.saturating_sub(offset_ms(cluster.id())?);
-            Some(CLOCK_OFFSET.of(&[&core.name], (offset_ms / 1000) as f64))
+            Some(CLOCK_OFFSET.with_value(&[&core.name], (offset_ms / 1000) as f64))
         });
         offsets.collect()
     }
@@ -79,7 +80,8 @@ impl NodeMetrics<'_> {
                 Some((state.edges.get(&edge.id)?.name.short(), edge.clock_offset_ms? / 1000))
             })
             .collect();
-        let metric = |(name, offset_s): (&str, i64)| EDGE_CLOCK_OFFSET.of(&[name], offset_s as f64);
+        let metric =
+            |(name, offset_s): (&str, i64)| EDGE_CLOCK_OFFSET.with_value(&[name], offset_s as f64);
         by_name.into_iter().map(metric).collect()
     }
 
@@ -88,8 +90,9 @@ impl NodeMetrics<'_> {
         let mut metrics = Vec::new();
         for (node, installation) in &state.rollout.nodes {
             let node = node.to_string();
-            metrics.push(HAS_LOCK.of(&[&node], installation.lock_at(now_ms).is_some().into()));
-            metrics.push(FAILED_RELEASES.of(&[&node], installation.failures.len() as f64));
+            metrics
+                .push(HAS_LOCK.with_value(&[&node], installation.lock_at(now_ms).is_some().into()));
+            metrics.push(FAILED_RELEASES.with_value(&[&node], installation.failures.len() as f64));
         }
         metrics
     }

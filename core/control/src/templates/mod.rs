@@ -92,7 +92,7 @@ impl Templates {
             for (service, own) in registry.services_with_templates(tenant) {
                 let learned = own.in_state(TemplateState::Learned).count();
                 if learned > 0 {
-                    metrics.push(TEMPLATES.of(&[tenant.as_str(), service], learned as f64));
+                    metrics.push(TEMPLATES.with_value(&[tenant.as_str(), service], learned as f64));
                 }
             }
         }

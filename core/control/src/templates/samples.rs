@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_access::TenantRegistry;
 use tributary_model::{Limit, Tenant};
 use tributary_proto::link::SampledNames;
-use tributary_span_names::SampleOfService;
+use tributary_span_names::ServiceNameSample;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cardinality::MAX_HONEST_NAMES;
@@ -21,7 +21,7 @@ pub(super) struct Samples(BTreeMap<Tenant, BTreeMap<String, ServiceSample>>);
 
 #[derive(Clone, Default)]
 pub(super) struct ServiceSample {
-    pub(super) names: SampleOfService,
+    pub(super) names: ServiceNameSample,
     /// The hashes of the names of one day, until they are too many.
     names_today: BTreeSet<u64>,
     day: i64,

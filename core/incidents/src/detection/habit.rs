@@ -136,7 +136,8 @@ mod tests {
     const STEPS_PER_DAY: i64 = DAY_MS / PAST_STEP_MS;
 
     fn step(failures: f64) -> Totals {
-        let totals = Totals::of(1000.0 - failures, 5.0, false) + Totals::of(failures, 5.0, true);
+        let totals =
+            Totals::uniform(1000.0 - failures, 5.0, false) + Totals::uniform(failures, 5.0, true);
         totals.lasting(PAST_STEP_MS)
     }
 

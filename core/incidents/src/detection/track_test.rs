@@ -14,7 +14,7 @@ fn changes(counts: impl Fn(i64) -> Counts) -> Vec<(ChangeKind, i64, Option<i64>)
         let [requests, failures, percent] = counts(step / 2).map(f64::from);
         let parts = [(0.7, 0.1), (0.27, 0.2), (0.03, 0.8)].into_iter();
         let totals =
-            parts.map(|(share, ms)| Totals::of(share * requests, ms * percent, false)).sum();
+            parts.map(|(share, ms)| Totals::uniform(share * requests, ms * percent, false)).sum();
         track.add_step(
             step * STEP_MS,
             Totals { failures, seen_failures: failures, ..totals },
@@ -80,8 +80,9 @@ fn eighteen_much_slower_requests_are_an_incident_at_any_pace() {
 fn outliers_keep_no_change_open() {
     let mut track = Track::default();
     for step in 0..60 {
-        let usual = Totals::of(90.0, if (40..50).contains(&step) { 1000.0 } else { 20.0 }, false);
-        let outliers = Totals::of(f64::from(step % 3 == 0), 10_000.0, false);
+        let usual =
+            Totals::uniform(90.0, if (40..50).contains(&step) { 1000.0 } else { 20.0 }, false);
+        let outliers = Totals::uniform(f64::from(step % 3 == 0), 10_000.0, false);
         track.add_step(step * STEP_MS, usual + outliers, true, true);
         let is_open = track.changes.iter().any(|known| known.change.is_open());
         assert_eq!(is_open, (42..52).contains(&step), "{step}");
@@ -94,8 +95,8 @@ fn the_failures_of_one_step_are_a_change_only_if_nearly_all_requests_fail() {
         let mut track = Track::default();
         for step in 0..=40 {
             let failures = if step == 40 { failures } else { 1.0 };
-            let totals =
-                Totals::of(500.0 - failures, 10.0, false) + Totals::of(failures, 10.0, true);
+            let totals = Totals::uniform(500.0 - failures, 10.0, false)
+                + Totals::uniform(failures, 10.0, true);
             track.add_step(step * STEP_MS, totals, true, true);
         }
         assert_eq!(track.changes.len(), expected);
@@ -109,7 +110,8 @@ fn a_rise_of_rare_failures_is_found_in_a_service_with_few_requests() {
     // The share rises from 0.33 % to 4 %.
     for step in 0..CALM_STEPS + 30 {
         let failures = f64::from(if step < CALM_STEPS { step % 15 == 0 } else { step % 5 < 4 });
-        let totals = Totals::of(20.0 - failures, 10.0, false) + Totals::of(failures, 10.0, true);
+        let totals =
+            Totals::uniform(20.0 - failures, 10.0, false) + Totals::uniform(failures, 10.0, true);
         track.add_step(step * STEP_MS, totals, true, true);
     }
     let found =

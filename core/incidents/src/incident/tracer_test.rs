@@ -72,8 +72,8 @@ fn texts_in(system: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String
 
 fn totals(counts: Counts, minutes: i64) -> Totals {
     let [requests, failures, mean_ms] = counts.map(f64::from);
-    let per_minute =
-        Totals::of(requests - failures, mean_ms, false) + Totals::of(failures, mean_ms, true);
+    let per_minute = Totals::uniform(requests - failures, mean_ms, false)
+        + Totals::uniform(failures, mean_ms, true);
     per_minute.scaled(minutes as f64).lasting(minutes * 60_000)
 }
 

@@ -108,7 +108,7 @@ async fn a_page_reads_only_its_service_and_the_callers_of_its_pods() {
 #[tokio::test]
 async fn the_page_of_a_new_service_has_the_offset_of_the_others() {
     let world = World::new(false).await;
-    let page = explain(&world.reader(), Some(NEW_SERVICE), (LAST_HOUR, None), &[]).await.unwrap();
+    let page = explain(&world.reader(), Some(NEW_SERVICE), LAST_HOUR, None, &[]).await.unwrap();
     assert_eq!(page.offset, Some(HOUR_MS));
     assert_eq!(world.reads().aggregates, set(&[ALL, NEW_SERVICE]));
 }
@@ -132,6 +132,6 @@ async fn the_watcher_reads_label_sets_only_at_a_root() {
     assert_eq!(world.page(Some("users"), false, &records).await.incidents, []);
     world.reads();
     let page =
-        explain(&world.reader(), Some("inventory"), (LAST_HOUR, None), &records).await.unwrap();
+        explain(&world.reader(), Some("inventory"), LAST_HOUR, None, &records).await.unwrap();
     assert_eq!((page.causes.len(), world.reads().aggregates), (1, set(&["inventory"])));
 }

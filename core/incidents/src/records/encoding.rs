@@ -243,7 +243,7 @@ mod tests {
         let slice = Slice { environment: Some("c".into()), region: None };
         let subject = Subject { slice, target: Target::Service("d".into()) };
         let totals =
-            Compared { now: Totals::of(2.0, 1.0, true), usual: Totals::default().lasting(3) };
+            Compared { now: Totals::uniform(2.0, 1.0, true), usual: Totals::default().lasting(3) };
         let mut change = Change::new(ChangeKind::Traffic, 4, 5, totals);
         change.phase = Phase::Accepted;
         let symptom = Symptom {

@@ -26,13 +26,13 @@ pub struct Metric<'a>(pub &'a Labels);
 
 /// Serialises a series' exemplars as `{"seriesLabels": …, "exemplars": […]}`.
 #[derive(Clone, Copy, Debug)]
-pub struct ExemplarsOf<'a>(pub &'a SeriesExemplars);
+pub struct ExemplarsJson<'a>(pub &'a SeriesExemplars);
 
 /// Serialises a time in milliseconds as seconds. Whole seconds have no fraction.
 #[derive(Clone, Copy, Debug)]
 pub struct Seconds(pub TimeMs);
 
-impl Serialize for ExemplarsOf<'_> {
+impl Serialize for ExemplarsJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         struct ExemplarJson {
@@ -55,7 +55,7 @@ impl Serialize for ExemplarsOf<'_> {
             value: Float(exemplar.value),
             timestamp: Seconds(*time_ms),
         });
-        let mut series = serializer.serialize_struct("ExemplarsOf", 2)?;
+        let mut series = serializer.serialize_struct("ExemplarsJson", 2)?;
         series.serialize_field("seriesLabels", &Metric(labels))?;
         series.serialize_field(
             "exemplars",

@@ -4,10 +4,10 @@ use super::*;
 fn lineage(query: &str) -> Lineage {
     let mut recorded = |matchers: &[Matcher]| {
         let rule = "sum by (service, region) (rate(calls{kind='server'}[5m]))";
-        let requests = Lineage::of(rule, &mut |_| None).unwrap().selected_by(matchers);
+        let requests = Lineage::from_query(rule, &mut |_| None).unwrap().selected_by(matchers);
         (matchers[0].value() == "requests").then_some(requests)
     };
-    Lineage::of(query, &mut recorded).unwrap()
+    Lineage::from_query(query, &mut recorded).unwrap()
 }
 
 fn can_mislead(query: &str) -> bool {

@@ -106,7 +106,7 @@ impl Source {
 }
 
 impl Lineage {
-    pub fn of(query: &str, recorded: Recorded<'_>) -> Result<Self, Error> {
+    pub fn from_query(query: &str, recorded: Recorded<'_>) -> Result<Self, Error> {
         Ok(plan_lineage(&compile(&parse(query)?, Steps::instant(0))?, recorded))
     }
 

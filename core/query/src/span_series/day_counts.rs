@@ -100,7 +100,9 @@ impl<'a> LabelSet<'a> {
             Field::Service => set.service = value,
             Field::Dimension(OVERFLOW) => set.one.overflowed = 1,
             Field::Label(name) => set.add_label(name, value, service_label),
-            _ => set.labels.extend(LimitedLabel::of(field).map(|label| (label.0, hash(value)))),
+            _ => set
+                .labels
+                .extend(LimitedLabel::for_field(field).map(|label| (label.0, hash(value)))),
         })?;
         set.one.limited = (!family.is_volatile()).into();
         Ok((family, set))

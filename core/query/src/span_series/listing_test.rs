@@ -44,7 +44,7 @@ fn samples(series: impl IntoIterator<Item = Labels>, time_ms: i64) -> DeltaSet {
     let tenant = Tenant::default();
     let mut content = DeltaSet::default();
     for labels in series {
-        let id = SeriesId::of(&tenant, &labels);
+        let id = SeriesId::from_labels(&tenant, &labels);
         let points = [(time_ms, 1.0.into())].into();
         content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
     }

@@ -16,10 +16,10 @@ use libtest_mimic::{Arguments, Trial};
 /// Where the data of a test is found.
 #[derive(Clone, Copy)]
 struct Data {
-/// The environment variable that names the folder.
-variable: &'static str,
-/// The folder's default name.
-folder: &'static str,
+    /// The environment variable that names the folder.
+    variable: &'static str,
+    /// The folder's default name.
+    folder: &'static str,
 }
 
 const SCRIPTS: Data = Data { variable: "PROMQLTEST_DIR", folder: "promqltest" };
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
 /// A test of the data in the folder that the variable names, which has to exist, or else in
 /// `../shared/conformance`. Without either, the test is ignored.
 fn test(name: &str, data: Data, run: impl FnOnce(&Path) + Send + 'static) -> Trial {
-let Data { variable, folder } = data;
+    let Data { variable, folder } = data;
     let named = std::env::var_os(variable).filter(|named| !named.is_empty()).map(PathBuf::from);
     let default =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance").join(folder);

@@ -48,9 +48,9 @@ const EXPERIMENTAL_FUNCTIONS: &str = r"\b(limitk|limit_ratio|mad_over_time|ts_of
 #[derive(Default)]
 struct Script {
     /// The number of evaluations that need no experimental feature.
-plain_total: usize,
+    plain_total: usize,
     /// The number of those evaluations that give the stated result.
-plain_passed: usize,
+    plain_passed: usize,
     series: BTreeMap<Labels, Samples>,
     passed: usize,
     total: usize,
@@ -68,8 +68,8 @@ pub(crate) async fn run_all(folder: &Path, is_verbose: bool) {
     files.sort();
     let mut passed = 0;
     let mut total = 0;
-let mut plain_passed = 0;
-let mut plain_total = 0;
+    let mut plain_passed = 0;
+    let mut plain_total = 0;
     let mut failures = String::new();
     for file in files {
         let name = file.file_name().expect("a file").to_string_lossy().into_owned();
@@ -85,11 +85,11 @@ let mut plain_total = 0;
             writeln!(failures, "{name}:{line}").expect("a string takes it");
         }
         if !EXPERIMENTAL.contains(&&*name) {
-plain_passed += script.plain_passed;
-plain_total += script.plain_total;
+            plain_passed += script.plain_passed;
+            plain_total += script.plain_total;
         }
     }
-println!("promqltest: {plain_passed} of {plain_total} without experimental features");
+    println!("promqltest: {plain_passed} of {plain_total} without experimental features");
     println!("promqltest: {passed} of {total}");
     expect_file!["promqltest_failures.txt"].assert_eq(&failures);
 }
@@ -112,17 +112,19 @@ async fn run(name: &str, text: &str, is_verbose: bool) -> Script {
         match first.split_whitespace().next().expect("not empty") {
             command if command.starts_with("load") => {
                 let step = duration(block[0].split_whitespace().nth(1).expect("a step"));
-for line in &block[1..] { script.load(line, step); }
+                for line in &block[1..] {
+                    script.load(line, step);
+                }
             }
             command if command.starts_with("eval") => {
                 script.total += 1;
                 let outcome = script.check(block).await;
                 let is_plain = !experimental.is_match(block[0]);
-script.plain_total += usize::from(is_plain);
+                script.plain_total += usize::from(is_plain);
                 match outcome {
                     Ok(()) => {
                         script.passed += 1;
-script.plain_passed += usize::from(is_plain);
+                        script.plain_passed += usize::from(is_plain);
                     }
                     Err(reason) => {
                         script.failed_lines.push(line);
@@ -148,7 +150,9 @@ impl Script {
         let labels = labels(metric);
         let samples = self.series.entry(labels).or_default();
         for (index, value) in points(values).into_iter().enumerate() {
-if let Some(value) = value { samples.insert(index as i64 * step, value); }
+            if let Some(value) = value {
+                samples.insert(index as i64 * step, value);
+            }
         }
     }
 
@@ -159,7 +163,7 @@ if let Some(value) = value { samples.insert(index as i64 * step, value); }
         let mut query = rest.trim();
         let source = MemorySource::default();
         for (labels, samples) in &self.series {
-let points: Vec<_> = samples.clone().into_iter().collect();
+            let points: Vec<_> = samples.clone().into_iter().collect();
             let series = Series::from_points(labels.clone(), &points, &MemoryCheck::default());
             source.add_series(series.expect("memory is never short"));
         }
@@ -167,16 +171,16 @@ let points: Vec<_> = samples.clone().into_iter().collect();
             let [_, start, _, end, _, step] = std::array::from_fn(|_| word(&mut query));
             let steps =
                 Steps { start: duration(start), end: duration(end), step: duration(step).max(1) };
-let expected = Expected::parse(command, &block[1..], steps)?;
+            let expected = Expected::parse(command, &block[1..], steps)?;
             return expected.check(range(&source, query, steps).await);
         }
         let time = if query.starts_with("at ") {
-let _keyword = word(&mut query);
-duration(word(&mut query))
+            let _keyword = word(&mut query);
+            duration(word(&mut query))
         } else {
             0
         };
-let mut expected = Expected::parse(command, &block[1..], Steps::instant(time))?;
+        let mut expected = Expected::parse(command, &block[1..], Steps::instant(time))?;
         expected.check(instant(&source, query, time).await)?;
         let Ok(tree) = promql_parser::parser::parse(query) else { return Ok(()) };
         if let Some(fixed) = fixed(tree.clone(), time) {

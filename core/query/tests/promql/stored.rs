@@ -45,7 +45,7 @@ fn content(series: &[FloatSeries], is_included: impl Fn(i64) -> bool) -> DeltaSe
         let points = included.map(|(time_ms, value)| (*time_ms, SampleValue::from(*value)));
         let series = SeriesContent { labels: labels.clone(), points: points.collect() };
         if !series.points.is_empty() {
-            content.tenant(&tenant).samples.insert(SeriesId::of(&tenant, labels), series);
+            content.tenant(&tenant).samples.insert(SeriesId::from_labels(&tenant, labels), series);
         }
     }
     content

@@ -103,7 +103,7 @@ impl Lineages {
 
     fn analyse(&self, scheduled: &ScheduledGroup, rule: &Rule) -> RuleLineage {
         let mut input_delay_ms = None;
-        let lineage = Lineage::of(&rule.query, &mut |selector| {
+        let lineage = Lineage::from_query(&rule.query, &mut |selector| {
             let delays = self.writers_of(selector).map(|(writer, input)| {
                 let own_ms = if writer.key == scheduled.key { 0 } else { writer.group.interval_ms };
                 own_ms + self.input_delay_ms(writer.id_of(input)).unwrap_or(0)

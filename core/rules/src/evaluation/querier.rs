@@ -171,9 +171,14 @@ impl Querier {
         loop {
             let running = match steps {
                 Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),
-                None => {
-                    self.engine.instant_of(&source, &self.tenant, (query, parsed), time_ms, &params)
-                }
+                None => self.engine.instant_parsed(
+                    &source,
+                    &self.tenant,
+                    query,
+                    parsed,
+                    time_ms,
+                    &params,
+                ),
             };
             match self.permits.run(&self.tenant, query, self.memory.run(running)).await {
                 Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))

@@ -63,7 +63,7 @@ impl GroupState {
     }
 
     /// The state of one rule of the rule group. `None` if the rule has not been evaluated yet.
-    pub fn of(&self, rule: &Rule) -> Option<&RuleState> {
+    pub fn for_rule(&self, rule: &Rule) -> Option<&RuleState> {
         self.rules.get(&rule.id)
     }
 

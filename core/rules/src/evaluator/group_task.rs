@@ -420,11 +420,11 @@ impl GroupTask {
         context.metrics.evaluations.add(group.rules.len() as u64);
         let mut reason = absent.lacks_shards.then(|| Gap::LACKS_SHARDS.into());
         for rule in &group.rules {
-            let Some(error) = state.of(rule).and_then(|state| state.error.as_ref()) else {
+            let Some(error) = state.for_rule(rule).and_then(|state| state.error.as_ref()) else {
                 continue;
             };
             context.metrics.failures.add(1);
-            if before.of(rule).is_none_or(|before| before.error.is_none()) {
+            if before.for_rule(rule).is_none_or(|before| before.error.is_none()) {
                 warn!(tenant = %scheduled.tenant, file = scheduled.file, group = group.name, rule = rule.name, error, "a rule fails");
             }
             if reason.is_none() && rule.alerting.is_none() {

@@ -97,7 +97,7 @@ impl RuleMetrics {
 
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
         let mut metrics = self.read(&[]);
-        metrics.push(SEARCH_SECONDS.of(&[], self.examination_ms.get() as f64 / 1000.0));
+        metrics.push(SEARCH_SECONDS.with_value(&[], self.examination_ms.get() as f64 / 1000.0));
         metrics.extend(
             self.targets.lock().iter().flat_map(|(name, target)| target.collect(name, now_ms)),
         );
@@ -112,7 +112,7 @@ impl RuleMetrics {
         metrics.extend(
             unreadable
                 .chunk_by(PartialEq::eq)
-                .map(|entries| UNREADABLE.of(&[entries[0].as_str()], entries.len() as f64)),
+                .map(|entries| UNREADABLE.with_value(&[entries[0].as_str()], entries.len() as f64)),
         );
         for GroupMetrics { scheduled, due_ms, failing, seconds, .. } in self.groups.lock().values()
         {
@@ -120,9 +120,9 @@ impl RuleMetrics {
             let labels = &[tenant.as_str(), file, &group.name];
             let behind = (now_ms - due_ms).max(0) as f64 / 1000.0;
             metrics.extend([
-                FAILING.of(labels, *failing as f64),
-                LAG.of(labels, behind),
-                LAST_DURATION.of(labels, f64::from(*seconds)),
+                FAILING.with_value(labels, *failing as f64),
+                LAG.with_value(labels, behind),
+                LAST_DURATION.with_value(labels, f64::from(*seconds)),
             ]);
         }
         for (tenant, ExaminationMetrics { examined_ms, ongoing, bytes }) in
@@ -131,11 +131,11 @@ impl RuleMetrics {
             let labels = &[tenant.as_str()];
             let behind = (now_ms - examined_ms).max(0) as f64 / 1000.0;
             metrics.extend([
-                ONGOING.of(labels, *ongoing as f64),
-                SEARCH_BYTES.of(labels, *bytes as f64),
+                ONGOING.with_value(labels, *ongoing as f64),
+                SEARCH_BYTES.with_value(labels, *bytes as f64),
             ]);
             if *examined_ms > 0 {
-                metrics.push(SEARCH_LAG.of(labels, behind));
+                metrics.push(SEARCH_LAG.with_value(labels, behind));
             }
         }
         metrics

@@ -188,7 +188,7 @@ impl Test {
                 evaluation.evaluate(&inputs, &mut data).await;
                 for rule in &group.rules {
                     if let Some(error) =
-                        evaluation.state.of(rule).and_then(|state| state.error.as_ref())
+                        evaluation.state.for_rule(rule).and_then(|state| state.error.as_ref())
                     {
                         return Err(TestFailure::Rule {
                             rule: rule.name.clone(),

@@ -150,7 +150,7 @@ async fn the_alerts_of_an_slo_name_their_incident() {
     run(&mut world, 10..=200, &failing_s).await;
     let [incident] = &incidents(&world)[..] else { panic!("{:?}", incidents(&world)) };
     let group = world.group("alerts");
-    let critical = group.state.of(&group.scheduled.group.rules[0]).unwrap();
+    let critical = group.state.for_rule(&group.scheduled.group.rules[0]).unwrap();
     assert_eq!(critical.alerts[0].annotations.get("incident_id"), Some(&*incident.id));
     assert!(world.notified().last().unwrap().2.contains("pay: Error rate rose from 0 % to "));
 }

@@ -176,8 +176,10 @@ async fn failing_rule_says_why_and_the_others_go_on_until_they_are_deleted() {
     world.until(15).await;
     for (group, expected) in [("g", "same labels"), ("limited", "the limit is 1")] {
         let group = world.group(group);
-        let error =
-            group.state.of(&group.scheduled.group.rules[0]).and_then(|state| state.error.clone());
+        let error = group
+            .state
+            .for_rule(&group.scheduled.group.rules[0])
+            .and_then(|state| state.error.clone());
         assert!(error.as_ref().is_some_and(|error| error.contains(expected)), "{error:?}");
     }
     world
@@ -218,7 +220,8 @@ async fn a_recorded_histogram_that_is_too_large_costs_only_itself() {
     }
     world.until(25).await;
     let group = world.group("g");
-    let error = |index: usize| group.state.of(&group.scheduled.group.rules[index])?.error.clone();
+    let error =
+        |index: usize| group.state.for_rule(&group.scheduled.group.rules[index])?.error.clone();
     let tenth_error = error(0).expect("it says what it has left out");
     assert!(
         tenth_error.contains(r#"size="wide""#) && tenth_error.contains("sample_bytes"),
@@ -295,7 +298,8 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
 
     let firing = |group| {
         let group = world.group(group);
-        let rules = group.scheduled.group.rules.iter().filter_map(|rule| group.state.of(rule));
+        let rules =
+            group.scheduled.group.rules.iter().filter_map(|rule| group.state.for_rule(rule));
         rules
             .flat_map(|state| &state.alerts)
             .filter_map(|alert| Some(alert.labels.get("service_name")?.to_owned()))
@@ -326,7 +330,7 @@ async fn alerts_name_the_window_that_fires_without_a_query_of_their_own() {
     world.deliver(1, [at("earlier", -900, 20), at("earlier", 0, 0), at("now", 0, 20)], 10).await;
     world.until(10).await;
     let group = world.group("alerts without notifications");
-    let critical = group.state.of(&group.scheduled.group.rules[0]).unwrap();
+    let critical = group.state.for_rule(&group.scheduled.group.rules[0]).unwrap();
     let windows = critical.alerts.iter().map(|alert| {
         assert_eq!(alert.labels.get("window"), None);
         [alert.labels.get("service_name").unwrap(), alert.annotations.get("window").unwrap()]
@@ -345,7 +349,7 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
     let states = book.states.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
     cluster.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await.unwrap();
     let group = world.group("g");
-    assert!(group.state.of(&group.scheduled.group.rules[0]).unwrap().error.is_some());
+    assert!(group.state.for_rule(&group.scheduled.group.rules[0]).unwrap().error.is_some());
 
     assert!(world.core.rules.unreadable(&Tenant::default()).is_empty());
     let files = world

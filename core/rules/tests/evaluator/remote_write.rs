@@ -121,7 +121,7 @@ async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
     );
     let stored: Samples = stored
         .iter()
-        .map(|series| (SeriesId::of(&tenant, &series.labels), series.points().collect()))
+        .map(|series| (SeriesId::from_labels(&tenant, &series.labels), series.points().collect()))
         .collect();
     let mut sent = server.samples.lock().clone();
     for points in sent.values_mut() {

@@ -7,11 +7,11 @@ use tributary_otlp::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, each_messag
 
 pub(crate) type TraceId = [u8; 16];
 
-const TRACE_ID: Key = Key::of(1, LENGTH);
-const TRACE_STATE: Key = Key::of(3, LENGTH);
-const START: Key = Key::of(7, FIXED64);
-const END: Key = Key::of(8, FIXED64);
-const STATUS: Key = Key::of(15, LENGTH);
+const TRACE_ID: Key = Key::new(1, LENGTH);
+const TRACE_STATE: Key = Key::new(3, LENGTH);
+const START: Key = Key::new(7, FIXED64);
+const END: Key = Key::new(8, FIXED64);
+const STATUS: Key = Key::new(15, LENGTH);
 const STATUS_CODE_ERROR: u64 = 2;
 
 #[derive(Default)]

@@ -14,13 +14,13 @@ const GROWTH_BYTES: usize = 1 << 10;
 /// The maximum number of bytes that replacements may add to a value, whatever its size.
 const MAX_GROWTH_BYTES: usize = 1 << 20;
 
-const STRING: Key = Key::of(1, LENGTH);
-const BOOL: Key = Key::of(2, VARINT);
-const INT: Key = Key::of(3, VARINT);
-const DOUBLE: Key = Key::of(4, FIXED64);
-const ARRAY: Key = Key::of(5, LENGTH);
-const MAP: Key = Key::of(6, LENGTH);
-const BYTES: Key = Key::of(7, LENGTH);
+const STRING: Key = Key::new(1, LENGTH);
+const BOOL: Key = Key::new(2, VARINT);
+const INT: Key = Key::new(3, VARINT);
+const DOUBLE: Key = Key::new(4, FIXED64);
+const ARRAY: Key = Key::new(5, LENGTH);
+const MAP: Key = Key::new(6, LENGTH);
+const BYTES: Key = Key::new(7, LENGTH);
 /// The field of an array that has its values, and that of a map with its entries.
 const ELEMENT: u32 = 1;
 pub(super) const ENTRY_KEY: u32 = 1;

@@ -161,7 +161,7 @@ impl QueueSet {
     pub(crate) fn collect(&self) -> Vec<Metric> {
         let mut metrics = vec![DAMAGED_REQUESTS.read(&[], &self.totals.damaged)];
         for (tenant, bytes) in self.bytes_by_tenant() {
-            metrics.push(QUEUE_BYTES.of(&[tenant.as_str()], bytes as f64));
+            metrics.push(QUEUE_BYTES.with_value(&[tenant.as_str()], bytes as f64));
         }
         metrics
     }

@@ -223,10 +223,10 @@ impl TenantSampler {
         let State { waiting, rate, .. } = &*self.state();
         let mut metrics = self.metrics.read(labels);
         metrics.extend([
-            DISCONNECTED.of(labels, is_alone.into()),
-            PROBABILITY.of(labels, policies.threshold_at(rate.total()).probability()),
-            WAITING_BYTES.of(labels, waiting.disk_bytes as f64),
-            MEMORY_BYTES.of(labels, waiting.memory_bytes as f64),
+            DISCONNECTED.with_value(labels, is_alone.into()),
+            PROBABILITY.with_value(labels, policies.threshold_at(rate.total()).probability()),
+            WAITING_BYTES.with_value(labels, waiting.disk_bytes as f64),
+            MEMORY_BYTES.with_value(labels, waiting.memory_bytes as f64),
         ]);
         metrics.extend(self.log.get().map(|log| DAMAGED_RECORDS.read(labels, &log.totals.damaged)));
         metrics

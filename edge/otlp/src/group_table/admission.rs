@@ -100,7 +100,7 @@ impl Table {
         }
         if new.is_empty() {
             // With 200 operations and 25 versions, the smaller label can be the one that grows.
-            let others = with_new_value.filter(|count| !count.label.is_of_aggregates());
+            let others = with_new_value.filter(|count| !count.label.is_kept_by_aggregates());
             new.extend(others.filter(|count| count.values >= MIN_GROWING_VALUES));
         }
         // The other half of the capacity for exceptions is for the groups that have lost a label.

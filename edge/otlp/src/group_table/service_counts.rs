@@ -118,7 +118,7 @@ impl ServiceCounts {
         let mut labels = Vec::new();
         let family = Group::read_fields(encoded, |field, value| match field {
             Field::Service => service = value,
-            _ => labels.extend(LimitedLabel::of(field).map(|label| (label, value))),
+            _ => labels.extend(LimitedLabel::for_field(field).map(|label| (label, value))),
         });
         let family = family.unwrap_or_default();
         labels.retain(|(label, _)| !is_of_model(&family, label.0));

@@ -49,7 +49,7 @@ impl<'a> Metric<'a> {
             let kind = [Gauge, Sum, Histogram, ExponentialHistogram, Summary]
                 .into_iter()
                 .find(|kind| *kind as u32 == key.field());
-            match (key == Key::of(key.field(), LENGTH), key.field(), kind) {
+            match (key == Key::new(key.field(), LENGTH), key.field(), kind) {
                 (true, field @ 1..=3, _) => texts[field as usize - 1] = fields.bytes()?,
                 (true, _, Some(kind)) => {
                     metric.data = fields.bytes()?;
@@ -64,8 +64,8 @@ impl<'a> Metric<'a> {
         metric.description = text(description);
         metric.unit = text(unit);
 
-        const TEMPORALITY: Key = Key::of(2, VARINT);
-        const IS_MONOTONIC: Key = Key::of(3, VARINT);
+        const TEMPORALITY: Key = Key::new(2, VARINT);
+        const IS_MONOTONIC: Key = Key::new(3, VARINT);
         let mut fields = Cursor::new(metric.data);
         while !fields.is_empty() {
             match fields.key()? {

@@ -55,13 +55,13 @@ impl<'a> SpanView<'a> {
 
 /// Reads the fields of a span that are needed, except its attributes.
 pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
-    const TRACE_STATE: Key = Key::of(3, LENGTH);
-    const PARENT: Key = Key::of(4, LENGTH);
-    const NAME: Key = Key::of(5, LENGTH);
-    const KIND: Key = Key::of(6, VARINT);
-    const START: Key = Key::of(7, FIXED64);
-    const END: Key = Key::of(8, FIXED64);
-    const STATUS: Key = Key::of(15, LENGTH);
+    const TRACE_STATE: Key = Key::new(3, LENGTH);
+    const PARENT: Key = Key::new(4, LENGTH);
+    const NAME: Key = Key::new(5, LENGTH);
+    const KIND: Key = Key::new(6, VARINT);
+    const START: Key = Key::new(7, FIXED64);
+    const END: Key = Key::new(8, FIXED64);
+    const STATUS: Key = Key::new(15, LENGTH);
     let mut span = SpanView { ids: span::ids(bytes, false), ..SpanView::default() };
     let mut fields = Cursor::new(bytes);
     while !fields.is_empty() {
@@ -83,7 +83,7 @@ pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
 }
 
 fn attribute_key(attribute: &[u8]) -> Result<&[u8], BrokenWire> {
-    const KEY: Key = Key::of(1, LENGTH);
+    const KEY: Key = Key::new(1, LENGTH);
     let mut found: &[u8] = &[];
     let mut fields = Cursor::new(attribute);
     while !fields.is_empty() {
@@ -129,7 +129,7 @@ pub(super) fn attributes(
 fn plain_text(attribute: &[u8]) -> Option<KeyValue> {
     let mut parts = values(attribute, KEY_VALUE_VALUE);
     let mut fields = Cursor::new(parts.next()?);
-    if parts.next().is_some() || fields.key().ok()? != Key::of(ANY_VALUE_STRING, LENGTH) {
+    if parts.next().is_some() || fields.key().ok()? != Key::new(ANY_VALUE_STRING, LENGTH) {
         return None;
     }
     let text = fields.bytes().ok()?;

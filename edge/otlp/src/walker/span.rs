@@ -166,8 +166,8 @@ pub(super) fn ids(span: &[u8], at_end: bool) -> Option<SpanIds> {
 
 #[cold]
 fn unusual_ids(span: &[u8]) -> Option<SpanIds> {
-    const TRACE: Key = Key::of(1, LENGTH);
-    const SPAN: Key = Key::of(2, LENGTH);
+    const TRACE: Key = Key::new(1, LENGTH);
+    const SPAN: Key = Key::new(2, LENGTH);
     let mut trace = None;
     let mut id = None;
     let mut fields = Cursor::new(span);
@@ -405,7 +405,7 @@ pub(super) fn status_code(status: &[u8], code: i32) -> Result<i32, BrokenWire> {
 
 #[inline(never)]
 fn long_status_code(status: &[u8], mut code: i32) -> Result<i32, BrokenWire> {
-    const CODE: Key = Key::of(3, VARINT);
+    const CODE: Key = Key::new(3, VARINT);
     let mut fields = Cursor::new(status);
     while !fields.is_empty() {
         match fields.key()? {

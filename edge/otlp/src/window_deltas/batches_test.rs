@@ -21,7 +21,7 @@ fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>
     let points: Vec<_> = times.iter().map(|time| (*time, 1.0.into())).collect();
     request.add(&mut vec![("a", &value)], &points);
     let labels = Labels::from_pairs([("a", &value)]);
-    let id = SeriesId::of(&tenant, &labels);
+    let id = SeriesId::from_labels(&tenant, &labels);
     let series = SeriesContent { labels, points: points.into_iter().collect() };
     expected.tenant(&tenant).samples.insert(id, series);
     let request = request.finish();

@@ -228,7 +228,7 @@ impl Totals {
 
     /// A group's total in one layout, including its open windows. Its buckets are numbered as those
     /// of the classic histogram, which `classic` has for each fine bucket.
-    pub fn of(
+    pub fn for_group(
         &self,
         slot: GroupIndex,
         id: LayoutId,
@@ -391,8 +391,12 @@ mod tests {
         totals.add(&window_deltas.take(|end| end.0 == 10_000));
         let slot = intern(&groups, &Tenant::new("t0").expect("valid"), 1).slot;
         let sum_and_buckets = |totals: &Totals, open: &WindowDeltas| {
-            let total =
-                totals.of(slot, layout.id(), &layout.classic_buckets(layout.bounds_ns()), open);
+            let total = totals.for_group(
+                slot,
+                layout.id(),
+                &layout.classic_buckets(layout.bounds_ns()),
+                open,
+            );
             total.map(|delta| (delta.sum / 1024, delta.buckets))
         };
         assert_eq!(sum_and_buckets(&totals, &window_deltas), Some((12, vec![(0, 2048)])));

@@ -20,7 +20,7 @@ use tributary_traffic::otlp::{self, metrics_request};
 
 use crate::rig::{
     CallResult, FUTURE_S, Hook, Http2Client, LATE_S, LOGS, METRICS, Rig, TRACES, call, channel,
-    frame, gzip, memory_limits, send, soon, spans, until, zstd, zstd_of_window,
+    frame, gzip, memory_limits, send, soon, spans, until, zstd, zstd_with_window,
 };
 
 fn small() -> Options {
@@ -55,7 +55,7 @@ async fn zstd_messages_are_accepted() {
     let rig = Rig::start(Options::default()).await;
     let message = spans(&[0; 700]).encode_to_vec();
     let others = [(); 2].map(|()| spans(&[0; 700]).encode_to_vec());
-    for packed in [zstd(&others[0]), zstd_of_window(&others[1], 20)] {
+    for packed in [zstd(&others[0]), zstd_with_window(&others[1], 20)] {
         let called = call(rig.grpc, TRACES, &[("grpc-encoding", "zstd")], frame(1, &packed)).await;
         assert_eq!((called.code, called.body.to_vec()), (Some(0), frame(0, &[])), "{called:?}");
     }
@@ -175,7 +175,7 @@ async fn a_message_above_the_size_limit_is_resource_exhausted_plain_or_compresse
     let plain = call(rig.grpc, TRACES, &[], frame(0, &zeros)).await;
     let bomb = frame(1, &gzip(&vec![0; 64 << 20]));
     let bomb = call(rig.grpc, TRACES, &[("grpc-encoding", "gzip")], bomb).await;
-    let zstd_bomb = frame(1, &zstd_of_window(&vec![0; 64 << 20], 17));
+    let zstd_bomb = frame(1, &zstd_with_window(&vec![0; 64 << 20], 17));
     let zstd_bomb = call(rig.grpc, TRACES, &[("grpc-encoding", "zstd")], zstd_bomb).await;
     for called in [plain, bomb, zstd_bomb] {
         assert_eq!(called.code, Some(Code::ResourceExhausted as i32), "{called:?}");

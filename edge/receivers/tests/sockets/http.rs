@@ -18,7 +18,7 @@ use tributary_receivers::serving::{Cors, Limits, Options, RetryInfo, RpcStatus, 
 
 use crate::rig::{
     FUTURE_S, Hook, Http2Client, LATE_S, Reply, Rig, deflate, gzip, head, memory_limits,
-    raw_deflate, reply, send, soon, spans, until, zstd, zstd_of_window,
+    raw_deflate, reply, send, soon, spans, until, zstd, zstd_with_window,
 };
 
 const PROTOBUF: (&str, &str) = ("Content-Type", "application/x-protobuf");
@@ -484,7 +484,7 @@ async fn every_coding_is_accepted_and_rejected_above_the_size_limit() {
         ("deflate", deflate(&body()), deflate(&zeros)),
         ("Deflate", raw_deflate(&body()), raw_deflate(&zeros)),
         ("zstd", zstd(&body()), zstd(&zeros)),
-        ("zstd", zstd_of_window(&body(), 17), zstd_of_window(&zeros, 17)),
+        ("zstd", zstd_with_window(&body(), 17), zstd_with_window(&zeros, 17)),
     ];
     for (name, body, zeros) in codings {
         let headers = [PROTOBUF, ("Content-Encoding", name)];

@@ -326,7 +326,8 @@ impl ShardSender {
         let attempts = Attempts::new();
         let mut acked = 0;
         if batches.len() > 1 {
-            let answers = self.shards.propose_run(self.shard, batches).instrument(span.clone());
+            let answers =
+                self.shards.propose_batch_range(self.shard, batches).instrument(span.clone());
             for (batch, answer) in batches.iter().zip(answers.await) {
                 self.note_answer(batch, &answer)?;
                 let Ok(ack @ (Ack::Applied | Ack::AppliedInPart | Ack::Duplicate)) = answer else {

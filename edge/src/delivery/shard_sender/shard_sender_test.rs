@@ -44,7 +44,11 @@ impl Shards for ScriptedShard {
         self.answers.lock().pop_front().unwrap_or(Ok(Ack::Applied))
     }
 
-    async fn propose_run(&self, shard: ShardId, batches: &[ProducerMessage]) -> Vec<Answer> {
+    async fn propose_batch_range(
+        &self,
+        shard: ShardId,
+        batches: &[ProducerMessage],
+    ) -> Vec<Answer> {
         let Some(range_lengths) = &mut *self.range_lengths.lock() else { return Vec::new() };
         range_lengths.push(batches.len());
         let propose = |batch: &ProducerMessage| self.propose(shard, batch.clone()).now_or_never();

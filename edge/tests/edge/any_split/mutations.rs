@@ -57,7 +57,7 @@ fn as_floats(sent: &Sent, order: &[usize]) -> Sums {
     let mut sums = naive(sent);
     let mut floats = std::collections::BTreeMap::<_, f64>::new();
     for span in order.iter().map(|at| &sent.spans[*at]) {
-        *floats.entry((series(span), WindowEnd::of(span.end_ns))).or_default() +=
+        *floats.entry((series(span), WindowEnd::containing(span.end_ns))).or_default() +=
             duration_ns(span) as f64;
     }
     for ((series, end), float) in floats {

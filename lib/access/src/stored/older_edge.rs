@@ -45,7 +45,7 @@ mod tests {
         let mut message = messages::TenantRegistry { version: 7, ..Default::default() };
         for (secret, kind) in ["first", "second"].into_iter().zip(roles) {
             let key = messages::Key { role: Some(messages::Role { kind }), ..Default::default() };
-            message.keys.insert(Fingerprint::of(secret).to_string(), key);
+            message.keys.insert(Fingerprint::digest(secret).to_string(), key);
         }
         encode_message(&message)
     }

@@ -38,7 +38,7 @@ pub async fn connect(
 /// The TLS settings of a client that accepts only nodes with a certificate of the `ca`.
 pub fn client_config(ca: TrustedCas, alpn: Alpn) -> ClientConfig {
     let verifier = verifier(move |ServerCertificate { own, others, name, now }| {
-        let cas = others.iter().filter(|other| ca.contains(Fingerprint::of(other)));
+        let cas = others.iter().filter(|other| ca.contains(Fingerprint::digest(other)));
         ServerCertificate { own, others, name, now }.verify(&cas.cloned().collect::<Vec<_>>())
     });
     let mut config = ClientConfig::builder_with_provider(provider())

@@ -185,7 +185,7 @@ impl TenantContent {
     pub fn sample(&mut self, tenant: &Tenant, labels: Labels, time_ms: i64, value: f64) -> bool {
         let series = self
             .samples
-            .entry(SeriesId::of(tenant, &labels))
+            .entry(SeriesId::from_labels(tenant, &labels))
             .or_insert_with(|| SeriesContent { labels, points: BTreeMap::new() });
         let value = SampleValue::from(value);
         *series.points.entry(time_ms).or_insert(value.clone()) == value

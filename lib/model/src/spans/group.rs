@@ -233,7 +233,7 @@ impl GroupId {
     }
 
     /// Whether this id belongs to a group of `family`. All sums count as one family.
-    pub fn is_of(self, family: &Family) -> bool {
+    pub fn is_in_family(self, family: &Family) -> bool {
         self.0 >> BELOW_FAMILY == u128::from(family.tag())
     }
 
@@ -374,7 +374,10 @@ mod tests {
             let is_among = |service| {
                 GroupId::range_of(&tenant, &group.family, service).contains(&group.id(&tenant))
             };
-            assert_eq!(group.id(&tenant).is_of(&Family::Spans), group.family == Family::Spans);
+            assert_eq!(
+                group.id(&tenant).is_in_family(&Family::Spans),
+                group.family == Family::Spans
+            );
             assert!(is_among(None) && is_among(Some(&group.service)) && !is_among(Some("other")));
         }
     }

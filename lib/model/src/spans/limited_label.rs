@@ -15,7 +15,7 @@ pub struct LimitedLabel<'a>(pub &'a str);
 impl<'a> LimitedLabel<'a> {
     pub const SPAN_NAME: Self = LimitedLabel("span name");
 
-    pub fn of(field: Field<'a>) -> Option<Self> {
+    pub fn for_field(field: Field<'a>) -> Option<Self> {
         match field {
             Field::SpanName => Some(Self::SPAN_NAME),
             Field::Dimension(NESTED | PEER_KIND | OVERFLOW) => None,
@@ -37,12 +37,12 @@ impl<'a> LimitedLabel<'a> {
     /// Chooses the labels that a service beyond its share loses, by their numbers of values: the
     /// largest, and those that are at least half as large. The labels of aggregates stay.
     pub fn largest(values: impl Iterator<Item = (Self, usize)> + Clone) -> Vec<Self> {
-        let values = values.filter(|(label, _)| !label.is_of_aggregates());
+        let values = values.filter(|(label, _)| !label.is_kept_by_aggregates());
         let most = values.clone().map(|(_, values)| values).max().unwrap_or(0);
         values.filter(|(_, values)| 2 * values >= most).map(|(label, _)| label).collect()
     }
 
-    pub fn is_of_aggregates(self) -> bool {
+    pub fn is_kept_by_aggregates(self) -> bool {
         Family::Peers.keeps_dimension(self.0)
     }
 

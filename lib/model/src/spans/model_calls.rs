@@ -37,7 +37,8 @@ impl ModelLabel {
     /// Why the model stopped. Only the groups with [`Self::STATUS`] have it.
     pub const FINISH_REASON: &str = "finish_reason";
     /// The dimensions that decide the price of a token.
-    pub const OF_PRICES: [&str; 3] = [Self::PROVIDER, Self::REQUEST_MODEL, Self::RESPONSE_MODEL];
+    pub const PRICE_DIMENSIONS: [&str; 3] =
+        [Self::PROVIDER, Self::REQUEST_MODEL, Self::RESPONSE_MODEL];
 }
 
 impl TokenKind {

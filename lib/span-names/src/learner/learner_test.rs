@@ -7,12 +7,12 @@ use super::*;
 use crate::{Template, TemplateChanges, TemplateState};
 
 /// Fills `WORD`, `NUMBER` and `USER` in each pattern. Users are drawn by Zipf's law.
-fn sample(patterns: &[&str]) -> SampleOfService {
+fn sample(patterns: &[&str]) -> ServiceNameSample {
     let rng = &mut StdRng::seed_from_u64(1);
     let word = |number: u32| {
         number.to_string().bytes().map(|digit| char::from(digit + 49)).collect::<String>()
     };
-    let mut sample = SampleOfService::default();
+    let mut sample = ServiceNameSample::default();
     for pattern in patterns.repeat(1000) {
         let name = pattern
             .replace("WORD", &word(rng.gen_range(0..1000)))

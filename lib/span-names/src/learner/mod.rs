@@ -8,10 +8,10 @@ mod column;
 mod proposal;
 
 pub use self::proposal::{NamesInUse, Proposal};
-use crate::sample::SampleOfService;
+use crate::sample::ServiceNameSample;
 use crate::templates::ServiceTemplates;
 
-pub fn propose(sample: &SampleOfService, known: &ServiceTemplates) -> Proposal {
+pub fn propose(sample: &ServiceNameSample, known: &ServiceTemplates) -> Proposal {
     let names = sample.with_template.spans().iter().chain(sample.without_template.spans());
     Proposal::new(clusters::clusters(names.map(|(name, spans)| (&**name, *spans))), known)
 }

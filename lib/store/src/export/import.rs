@@ -62,7 +62,7 @@ impl Import {
     ) -> Result<FetchedFile, ExportError> {
         let name = &file.name;
         let path = format!("{to}/{name}");
-        let is_intact = |content: &Bytes| FileSum::of(name.clone(), content) == *file;
+        let is_intact = |content: &Bytes| FileSum::from_content(name.clone(), content) == *file;
         for folder in [to, current] {
             let found = disk.read(&format!("{folder}/{name}")).await;
             if let Some(content) = found.ok().flatten().filter(is_intact) {

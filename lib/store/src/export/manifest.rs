@@ -49,7 +49,7 @@ pub struct FileSum {
 }
 
 impl FileSum {
-    pub fn of(name: String, bytes: &[u8]) -> Self {
+    pub fn from_content(name: String, bytes: &[u8]) -> Self {
         FileSum { name, bytes: bytes.len() as u64, hash: xxh3_128(bytes) }
     }
 }
@@ -141,8 +141,8 @@ mod tests {
     use super::*;
 
     fn manifest() -> Manifest {
-        let file = FileSum::of("000012.sst".into(), b"rows");
-        let empty = FileSum::of("000013.log".into(), b"");
+        let file = FileSum::from_content("000012.sst".into(), b"rows");
+        let empty = FileSum::from_content("000013.log".into(), b"");
         let leader = Leader { term: 2, node: 9 };
         let part =
             |shard, files| Part { shard: ShardId(shard), entries: 1203, leader, commit: 7, files };

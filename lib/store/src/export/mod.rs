@@ -182,7 +182,7 @@ impl UnfinishedExport<'_> {
             let path = format!("{dir}/{name}");
             let bytes = disk.read(&path).await?;
             let bytes = bytes.ok_or_else(|| damaged(&path, "the file has disappeared"))?;
-            files.push(FileSum::of(name, &bytes));
+            files.push(FileSum::from_content(name, &bytes));
         }
         Ok(files)
     }

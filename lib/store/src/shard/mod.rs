@@ -46,7 +46,7 @@ mod storage;
 mod task;
 mod writer;
 
-pub use apply::log_entry::{Answer, EntryContent, LogEntry};
+pub use apply::log_entry::{CommandResponse, EntryContent, LogEntry};
 pub use model::contents::{LATE_BATCH_MS, NameFilter, TenantContent};
 pub(crate) use model::options::ShardOptions;
 pub use model::producers::Completeness;

@@ -166,7 +166,7 @@ async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> 
             .await
             .expect("opens");
     let groups: Vec<_> = [0, 1, 2, 9].map(|number| group(number).id(&Tenant::default())).to_vec();
-    let ids = [0, 1].map(|number| SeriesId::of(&Tenant::default(), &series(number)));
+    let ids = [0, 1].map(|number| SeriesId::from_labels(&Tenant::default(), &series(number)));
     let mut merged = DeltaSet::default();
     // The open readers, each with the results that it returned at first.
     let mut readers = Vec::new();

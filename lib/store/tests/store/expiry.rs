@@ -93,7 +93,7 @@ fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
         layout_content.groups.insert(id, GroupContent { group: group(*number), windows });
         let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
         let points = BTreeMap::from([(noon, SampleValue::Float(0))]);
-        let id = SeriesId::of(&tenant, &labels);
+        let id = SeriesId::from_labels(&tenant, &labels);
         content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
     }
     batch_of(ShardId(0), seq, noon, &content)

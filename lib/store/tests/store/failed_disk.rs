@@ -100,7 +100,7 @@ impl Shard {
 
 async fn seconds(view: &View) -> Result<Vec<i64>, String> {
     let tenant = Tenant::default();
-    let id = SeriesId::of(&tenant, &series());
+    let id = SeriesId::from_labels(&tenant, &series());
     let read = view.samples(&tenant, &[id], i64::MIN, i64::MAX - 1).await;
     let times = read.map_err(|error| error.to_string())?.remove(0).into_iter();
     Ok(times.map(|(time_ms, _)| time_ms / 1000).collect())

@@ -59,7 +59,7 @@ async fn the_size_of_a_tenant_moves_from_the_memory_to_the_disk() {
     for seq in 1..=100 {
         store_sample(&store, seq, &format!("metric_{seq}"), NOW_MS).await;
     }
-    let size = |tenant| TenantSizes::of(&store.views()).get(&tenant);
+    let size = |tenant| TenantSizes::from_views(&store.views()).get(&tenant);
     let before = size(Tenant::default());
     store.checkpoint().await.expect("writes");
     let after = size(Tenant::default());

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Subcommand;
 use serde_json::json;
-use tributary_admin_proto::json::{given, name, shards_to_json};
+use tributary_admin_proto::json::{name, non_empty, shards_to_json};
 use tributary_admin_proto::{
     RebuildShardsRequest, ReplicaStatus, ShardStatus, SkipEntryRequest, ranges,
 };
@@ -95,7 +95,7 @@ async fn list(admin: AdminArgs) -> Result<()> {
     let header = ["SHARD", "LEADER", "REPLICAS", "ENTRIES", "COMPLETE UP TO", "PROBLEM"];
     let header = header.map(str::to_owned);
     let row = |shard: &ShardStatus| {
-        let leader = given(&shard.leader).map_or("none", |leader| name(&status, leader));
+        let leader = non_empty(&shard.leader).map_or("none", |leader| name(&status, leader));
         let replica = |replica: &ReplicaStatus| {
             let name = name(&status, &replica.node);
             match shard.entries - replica.entries {
@@ -109,8 +109,10 @@ async fn list(admin: AdminArgs) -> Result<()> {
         let number = shard.shard.to_string();
         let entries = shard.entries.to_string();
         let complete = age(shard.complete_to_ms);
-        let failure =
-            given(&shard.failure).or(given(&shard.refusal)).unwrap_or(&shard.shortage).to_owned();
+        let failure = non_empty(&shard.failure)
+            .or(non_empty(&shard.refusal))
+            .unwrap_or(&shard.shortage)
+            .to_owned();
         [number, leader.into(), replicas.join(", "), entries, complete, failure]
     };
     print!("{}", table([header].into_iter().chain(status.shards.iter().map(row)).collect()));

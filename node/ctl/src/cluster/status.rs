@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use tributary_admin_proto::json::{given, name, status_to_json};
+use tributary_admin_proto::json::{name, non_empty, status_to_json};
 use tributary_admin_proto::{CoreStatus, HealthLevel, StatusResponse};
 
 use crate::client::{AdminArgs, Output, print_json};
@@ -57,7 +57,7 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
     println!("node      {}", name(status, &status.node));
     println!(
         "rules     evaluated by {}",
-        given(&status.evaluator).map_or("no core yet", |node| name(status, node))
+        non_empty(&status.evaluator).map_or("no core yet", |node| name(status, node))
     );
     println!("backup    {}", crate::backup::summary(status.backup.as_ref()));
     print_fullest_disk(status);
@@ -129,7 +129,7 @@ pub(crate) fn table_of_cores(status: &StatusResponse) -> String {
     let row = |core: &CoreStatus| {
         let CoreStatus { node, zone, address, holds, leaderships, release, newest_level, .. } =
             core.clone();
-        let state = match (core.phase().leaving(), given(&core.problem)) {
+        let state = match (core.phase().leaving(), non_empty(&core.problem)) {
             (None, None) if !core.slow_cause.is_empty() => format!("slow: {}", core.slow_cause),
             (None, None) => "up".into(),
             (None, Some(problem)) => format!("unreachable: {problem}"),

@@ -88,8 +88,10 @@ impl TokenArgs {
             id: String::new(),
             scope: scope.to_field(),
         };
-        let request =
-            CreateTokenRequest { sha256: Fingerprint::of(&secret).to_string(), token: Some(info) };
+        let request = CreateTokenRequest {
+            sha256: Fingerprint::digest(&secret).to_string(),
+            token: Some(info),
+        };
         let mut answer = admin.call(async |core| core.create_token(request).await).await?;
         if let Some(first) = join.first() {
             if let Some(archive) = &mut answer.archive {

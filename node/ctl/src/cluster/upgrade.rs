@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::time::sleep;
-use tributary_admin_proto::json::given;
+use tributary_admin_proto::json::non_empty;
 use tributary_admin_proto::{
     FinishUpgradeRequest, ForgetFailuresRequest, GetRolloutRequest, NodeRelease, RolloutStatus,
 };
@@ -146,15 +146,15 @@ fn is_core(node: &NodeRelease) -> bool {
 fn print_rollout(rollout: &RolloutStatus, output: Output) {
     if output == Output::Json {
         let to_json =
-            |NodeRelease { name, release, is_automatic, installing, failures }: &NodeRelease| json!({ "name": name, "release": given(release), "automatic": is_automatic, "installing": given(installing), "failures": failures });
+            |NodeRelease { name, release, is_automatic, installing, failures }: &NodeRelease| json!({ "name": name, "release": non_empty(release), "automatic": is_automatic, "installing": non_empty(installing), "failures": failures });
         return print_json(
-            &json!({ "latest": given(&rollout.latest), "nodes": rollout.nodes.iter().map(to_json).collect::<Vec<_>>() }),
+            &json!({ "latest": non_empty(&rollout.latest), "nodes": rollout.nodes.iter().map(to_json).collect::<Vec<_>>() }),
         );
     }
     let header = ["NODE", "RELEASE", "UPGRADES", "INSTALLING"].map(str::to_owned);
     let row = |node: &NodeRelease| {
         let upgrades = if node.is_automatic { "automatic" } else { "manual" };
-        [&node.name, given(&node.release).unwrap_or("unknown"), upgrades, &node.installing]
+        [&node.name, non_empty(&node.release).unwrap_or("unknown"), upgrades, &node.installing]
             .map(str::to_owned)
     };
     print!("{}", table([header].into_iter().chain(rollout.nodes.iter().map(row)).collect()));

@@ -231,7 +231,7 @@ async fn load(node: &Node) {
         let groups = rules.groups(&tenant);
         groups
             .iter()
-            .filter_map(|group| group.state.of(group.scheduled.group.rules.first()?))
+            .filter_map(|group| group.state.for_rule(group.scheduled.group.rules.first()?))
             .inspect(|rule| assert_eq!(rule.error, None))
             .any(|rule| rule.alerts.len() == 444)
     };

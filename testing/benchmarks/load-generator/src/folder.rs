@@ -23,7 +23,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    pub fn of(folder: &Path) -> anyhow::Result<Self> {
+    pub fn measure(folder: &Path) -> anyhow::Result<Self> {
         let mut sizes = Sizes::default();
         sizes.add(folder)?;
         Ok(sizes)

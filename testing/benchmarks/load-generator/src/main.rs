@@ -82,7 +82,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Load(options) => load(*options),
         Command::Series(options) => series(&options),
         Command::Machines(fleet) => {
-            write_requests(Scrapes::of(fleet), &mut std::io::stdout().lock())?;
+            write_requests(Scrapes::new(fleet), &mut std::io::stdout().lock())?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Company { company, form } => generate_company(&Traffic::new(company), form),
@@ -110,7 +110,7 @@ fn generate_company(traffic: &Traffic, form: CompanyForm) -> anyhow::Result<Exit
 fn series(options: &SeriesOptions) -> anyhow::Result<ExitCode> {
     options.shape.check()?;
     let mut out = BufWriter::new(std::io::stdout().lock());
-    let mut requests = Requests::of(&options.shape, options.windows);
+    let mut requests = Requests::new(&options.shape, options.windows);
     write_requests(requests.by_ref(), &mut out)?;
     serde_json::to_writer(&mut out, &requests.survey().summary())?;
     out.flush()?;

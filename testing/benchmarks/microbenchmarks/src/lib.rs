@@ -61,11 +61,11 @@ impl Running {
     /// Waits until the files in the folder no longer change.
     pub async fn await_idle(&self, folder: &Path) -> anyhow::Result<()> {
         let began = Instant::now();
-        let mut last = Sizes::of(folder)?;
+        let mut last = Sizes::measure(folder)?;
         let mut unchanged_since = Instant::now();
         while unchanged_since.elapsed() < QUIET && began.elapsed() < AT_MOST {
             tokio::time::sleep(QUIET / 10).await;
-            let now = Sizes::of(folder)?;
+            let now = Sizes::measure(folder)?;
             if now != last {
                 last = now;
                 unchanged_since = Instant::now();
@@ -80,7 +80,7 @@ impl Running {
         self.stop.send_replace(true);
         self.task.await.context("the store did not end in peace")?;
         drop((self.handle, self.disk));
-        Sizes::of(folder)
+        Sizes::measure(folder)
     }
 }
 

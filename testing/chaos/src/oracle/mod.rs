@@ -52,7 +52,7 @@ impl Oracle {
             return Ok(Verdict::default());
         };
         // Late spans of a flushed window go out with the next flush.
-        let next = WindowEnd::of(now().as_nanos() as u64).max(last);
+        let next = WindowEnd::containing(now().as_nanos() as u64).max(last);
         let flushed = Duration::from_millis(next.0 as u64) + GRACE;
         tokio::time::sleep(flushed.saturating_sub(now()) + Duration::from_millis(300)).await;
         let until = Instant::now() + RESPONSE_LIMIT;

@@ -50,11 +50,11 @@ pub fn all() -> anyhow::Result<Vec<TargetSeeds>> {
 
 /// Returns a request with `spans` spans in `groups` groups.
 pub(crate) fn request(spans: usize, groups: usize, seed: u64) -> Vec<u8> {
-    shaped_request(&Shape::of(spans, groups), seed, NOW_NS)
+    shaped_request(&Shape::new(spans, groups), seed, NOW_NS)
 }
 
 fn requests() -> Vec<Vec<u8>> {
-    let shape = Shape::of(4, 8);
+    let shape = Shape::new(4, 8);
     vec![
         Vec::new(),
         request(1, 2, 2),

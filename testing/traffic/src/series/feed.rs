@@ -16,8 +16,8 @@ pub struct Window {
 }
 
 impl Feed {
-    pub fn of(shape: &Shape) -> Self {
-        Feed { histories: (0..shape.groups).map(|group| History::of(shape, group)).collect() }
+    pub fn new(shape: &Shape) -> Self {
+        Feed { histories: (0..shape.groups).map(|group| History::new(shape, group)).collect() }
     }
 }
 

@@ -16,7 +16,7 @@ pub struct History {
 }
 
 impl History {
-    pub fn of(shape: &Shape, group: usize) -> Self {
+    pub fn new(shape: &Shape, group: usize) -> Self {
         let mut rng = Rng::scattered(Rng::scattered(shape.seed).next_u64() ^ group as u64);
         History {
             law: Law::draw(shape.variant, &mut rng),
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn the_same_seed_gives_the_same_values_and_another_gives_others() {
         let shape = Shape { groups: 2, hours: 1, seed: 7, variant: Variant::Full, bounds_ns: None };
-        let values = |shape: &Shape, group| History::of(shape, group).collect::<Vec<_>>();
+        let values = |shape: &Shape, group| History::new(shape, group).collect::<Vec<_>>();
         assert_eq!(values(&shape, 1), values(&shape, 1));
         assert_ne!(values(&shape, 0), values(&shape, 1));
         assert_ne!(values(&shape, 1), values(&Shape { seed: 8, ..shape.clone() }, 1));

@@ -60,7 +60,7 @@ enum Kind {
 }
 
 impl Scrapes {
-    pub fn of(fleet: Fleet) -> Self {
+    pub fn new(fleet: Fleet) -> Self {
         let series = series_of_a_machine();
         let mut rng = Rng::new(1);
         let count = (fleet.requests * MACHINES_PER_REQUEST) as usize * series.len();
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn every_series_has_one_sample_in_each_interval() {
         let received =
-            received(Scrapes::of(Fleet { requests: 2, interval: 5, scrapes: 2, from: 100 }));
+            received(Scrapes::new(Fleet { requests: 2, interval: 5, scrapes: 2, from: 100 }));
         assert_eq!(received.len(), 20_000);
         for (labels, points) in &received {
             let times: Vec<_> = points.keys().copied().collect();

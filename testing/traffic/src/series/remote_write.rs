@@ -33,10 +33,10 @@ struct Scraped {
 
 impl Requests {
     /// Returns requests with `windows` windows each.
-    pub fn of(shape: &Shape, windows: usize) -> Self {
+    pub fn new(shape: &Shape, windows: usize) -> Self {
         Requests {
-            feed: Feed::of(shape),
-            survey: Survey::of(shape),
+            feed: Feed::new(shape),
+            survey: Survey::new(shape),
             groups: shape.catalogue().groups().iter().map(Scraped::new).collect(),
             windows: windows.max(1),
             message: Vec::new(),
@@ -168,7 +168,7 @@ pub(super) mod tests {
     #[test]
     fn every_series_has_what_was_counted_up_to_each_window() {
         let shape = Shape { groups: 4, hours: 1, seed: 1, variant: Variant::Full, bounds_ns: None };
-        let mut requests = Requests::of(&shape, 7);
+        let mut requests = Requests::new(&shape, 7);
         let received = received(&mut requests);
         let summary = requests.survey().summary();
         assert_eq!(received.len(), 4 * 20);
@@ -185,7 +185,7 @@ pub(super) mod tests {
         assert_eq!(sum_at("le=+Inf,", shape.end_ms()), tally.count as f64);
         assert!((sum_at("latency_sum,", shape.end_ms()) - tally.sum_us as f64 / 1e3).abs() < 1e-3);
         let first: u64 =
-            Feed::of(&shape).next().expect("a window").deltas.iter().map(|d| d.count).sum();
+            Feed::new(&shape).next().expect("a window").deltas.iter().map(|d| d.count).sum();
         assert_eq!(sum_at("calls_total,", shape.start_ms() + WINDOW_MS), first as f64);
     }
 
@@ -193,7 +193,7 @@ pub(super) mod tests {
     fn a_group_is_not_scraped_before_its_first_call_and_always_after() {
         let shape =
             Shape { groups: 6, hours: 2, seed: 1, variant: Variant::Sparse, bounds_ns: None };
-        let received = received(Requests::of(&shape, 8));
+        let received = received(Requests::new(&shape, 8));
         assert!(received.values().any(|points| points.len() < 480), "all began at once");
         for points in received.values() {
             let first = *points.keys().next().expect("not empty");

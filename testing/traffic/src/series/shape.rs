@@ -87,7 +87,7 @@ impl Shape {
 
     /// The shape of the spans, of which only the number of groups matters here.
     fn spans(&self) -> spans::Shape {
-        spans::Shape::of(1, self.groups)
+        spans::Shape::new(1, self.groups)
     }
 }
 

@@ -63,7 +63,7 @@ pub struct Tally {
 }
 
 impl Survey {
-    pub fn of(shape: &Shape) -> Self {
+    pub fn new(shape: &Shape) -> Self {
         let bounds_ns = shape.bounds_ns();
         Survey {
             catalogue: shape.catalogue(),
@@ -129,8 +129,8 @@ mod tests {
     /// Surveys a whole day, so that the result covers the daily cycle.
     fn survey(variant: Variant) -> Summary {
         let shape = Shape { groups: 20, hours: 24, seed: 1, variant, bounds_ns: None };
-        let mut found = Survey::of(&shape);
-        for window in Feed::of(&shape) {
+        let mut found = Survey::new(&shape);
+        for window in Feed::new(&shape) {
             found.add(&window);
         }
         let summary = found.summary();

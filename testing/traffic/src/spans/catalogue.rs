@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn every_group_differs_with_and_without_dimensions() {
-        for shape in [Shape::default(), Shape::of(50, 20_000), Shape::wide(512)] {
+        for shape in [Shape::default(), Shape::new(50, 20_000), Shape::wide(512)] {
             let catalogue = Catalogue::new(&shape, 1);
             let without: BTreeSet<_> = catalogue
                 .groups()

@@ -60,7 +60,7 @@ fn labels_of(group: &Group) -> Vec<String> {
 
 #[test]
 fn the_tally_is_what_the_decoded_spans_say() {
-    let batch = requests(&Shape::of(512, 1000), 7, 20, NOW_NS, 900_000_000).unwrap();
+    let batch = requests(&Shape::new(512, 1000), 7, 20, NOW_NS, 900_000_000).unwrap();
     let mut counted = Tally::default();
     for body in &batch.bodies {
         let request = decode(body);
@@ -108,14 +108,14 @@ fn a_span_has_the_size_and_the_parts_of_a_real_one() {
 
 #[test]
 fn one_seed_gives_the_same_requests_and_another_gives_others() {
-    let bodies = |seed| requests(&Shape::of(50, 1000), seed, 3, NOW_NS, 1).unwrap().bodies;
+    let bodies = |seed| requests(&Shape::new(50, 1000), seed, 3, NOW_NS, 1).unwrap().bodies;
     assert_eq!(bodies(1), bodies(1));
     assert_ne!(bodies(1), bodies(2));
 }
 
 #[test]
 fn every_group_occurs_once_the_decks_are_through() {
-    for shape in [Shape::of(512, 1000), Shape::of(50, 200), Shape::wide(512)] {
+    for shape in [Shape::new(512, 1000), Shape::new(50, 200), Shape::wide(512)] {
         let count = shape.requests_for_all_groups();
         let batch = requests(&shape, 3, count, NOW_NS, 0).unwrap();
         assert_eq!(batch.tally.spans_by_group().len(), shape.groups(), "{shape:?}");
@@ -124,7 +124,7 @@ fn every_group_occurs_once_the_decks_are_through() {
 
 #[test]
 fn a_stamp_renews_ids_and_times_and_leaves_the_rest() {
-    let mut generator = Generator::new(Shape::of(512, 1000), 5).unwrap();
+    let mut generator = Generator::new(Shape::new(512, 1000), 5).unwrap();
     let mut request = generator.request();
     request.stamp(1, NOW_NS);
     let first = decode(request.body());

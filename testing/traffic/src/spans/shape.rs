@@ -36,7 +36,7 @@ pub(super) const FAILS_ONE_IN: usize = 10;
 impl Shape {
     /// Returns a shape with `spans` spans in each request and `groups` groups. The numbers of
     /// services and of names in each are as close as the divisors of `groups` allow.
-    pub fn of(spans: usize, groups: usize) -> Self {
+    pub fn new(spans: usize, groups: usize) -> Self {
         let outcomes = if groups.is_multiple_of(2) && groups > 0 { 2 } else { 1 };
         let pairs = groups / outcomes;
         let services =
@@ -55,7 +55,7 @@ impl Shape {
 
     /// Returns a shape with many resources: 200 services, each with 100 span names and 4 instances.
     pub fn wide(spans: usize) -> Self {
-        Shape { services: 200, names: 100, outcomes: 1, instances: 4, ..Shape::of(spans, 2) }
+        Shape { services: 200, names: 100, outcomes: 1, instances: 4, ..Shape::new(spans, 2) }
     }
 
     pub fn groups(&self) -> usize {
@@ -92,7 +92,7 @@ impl Shape {
 
 impl Default for Shape {
     fn default() -> Self {
-        Shape::of(512, 1000)
+        Shape::new(512, 1000)
     }
 }
 
@@ -104,16 +104,16 @@ mod tests {
     fn groups_are_spread_over_services_and_names() {
         let shape = Shape::default();
         assert_eq!((shape.services, shape.names, shape.outcomes), (20, 25, 2));
-        assert_eq!(Shape::of(50, 20_000).groups(), 20_000);
-        assert_eq!(Shape::of(50, 7).groups(), 7);
+        assert_eq!(Shape::new(50, 20_000).groups(), 20_000);
+        assert_eq!(Shape::new(50, 7).groups(), 7);
         assert_eq!(Shape::wide(512).groups(), 20_000);
     }
 
     #[test]
     fn a_shape_without_spans_or_groups_is_refused() {
         assert!(Shape::default().check().is_ok());
-        assert!(Shape::of(0, 1000).check().is_err());
-        let refused = Shape::of(512, 0).check().unwrap_err();
+        assert!(Shape::new(0, 1000).check().is_err());
+        let refused = Shape::new(512, 0).check().unwrap_err();
         assert_eq!(refused.to_string(), "services is 0: it has to be from 1 to 100000");
     }
 }

@@ -112,7 +112,7 @@ impl EdgeService<'_> {
             let mut responses = match &messages[..refusal.as_ref().map_or(count, |(at, _)| *at)] {
                 [] => Vec::new(),
                 [message] => vec![self.cluster.propose(shard, message.clone()).await],
-                batches => self.cluster.propose_run(shard, batches).await,
+                batches => self.cluster.propose_batch_range(shard, batches).await,
             };
             if let Some((_, error)) = refusal {
                 responses.resize(count, Err(error));

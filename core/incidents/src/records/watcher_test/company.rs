@@ -281,7 +281,8 @@ impl Column {
         };
         let requests = take_whole(&mut self.requests, per_second * (STEP_MS / 1000) as f64);
         let failures = take_whole(&mut self.failures, failing * requests).min(requests);
-        let halves = [0.6, 1.4].map(|factor| Totals::of(requests / 2.0, factor * mean_ms, false));
+        let halves =
+            [0.6, 1.4].map(|factor| Totals::uniform(requests / 2.0, factor * mean_ms, false));
         self.steps.push(Totals { failures, seen_failures: failures, ..halves[0] + halves[1] });
     }
 }

@@ -110,7 +110,8 @@ impl Cost {
 
     /// The labels of the provider, the requested model and the model that answered.
     fn price_labels(&self) -> [String; 3] {
-        ModelLabel::OF_PRICES.map(|name| self.tokens.options.naming.label(Field::Dimension(name)))
+        ModelLabel::PRICE_DIMENSIONS
+            .map(|name| self.tokens.options.naming.label(Field::Dimension(name)))
     }
 
     fn prices_for(&self, labels: &Labels) -> Prices<'_> {

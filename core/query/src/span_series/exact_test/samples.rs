@@ -24,7 +24,7 @@ pub(super) fn stored(
     let labels = Labels::from_pairs(labels.iter().copied());
     let points = samples.into_iter().map(|(time_s, value)| (time_ms(time_s), value)).collect();
     let mut content = DeltaSet::default();
-    let id = SeriesId::of(&tenant, &labels);
+    let id = SeriesId::from_labels(&tenant, &labels);
     content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
     content
 }

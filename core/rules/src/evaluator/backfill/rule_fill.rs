@@ -180,7 +180,7 @@ impl RuleFill<'_> {
                 let has_time = |gap: &Gap| (gap.from_ms..=gap.to_ms).contains(&time_ms);
                 is_own && (self.heals || gaps.iter().any(has_time))
             };
-            let id = SeriesId::of(tenant, &labels);
+            let id = SeriesId::from_labels(tenant, &labels);
             let wanted = wanted.entry(labels).or_default();
             if samples::reconcile(wanted, &old, may_vanish, chunk.step) {
                 replaced.push(id);

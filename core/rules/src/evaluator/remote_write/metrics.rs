@@ -35,7 +35,7 @@ impl TargetMetrics {
     pub(crate) fn collect(&self, target: &str, now_ms: i64) -> Vec<Metric> {
         let behind_ms = (now_ms - self.sent_until_ms.get() as i64).max(0);
         let mut metrics = self.read(&[target]);
-        metrics.push(LAG.of(&[target], behind_ms as f64 / 1000.0));
+        metrics.push(LAG.with_value(&[target], behind_ms as f64 / 1000.0));
         metrics
     }
 }

@@ -91,7 +91,7 @@ fn labels(index: usize) -> Labels {
 }
 
 fn id(index: usize) -> SeriesId {
-    SeriesId::of(&Tenant::default(), &labels(index))
+    SeriesId::from_labels(&Tenant::default(), &labels(index))
 }
 
 /// Two samples of each series.

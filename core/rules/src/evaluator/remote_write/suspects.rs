@@ -105,6 +105,6 @@ impl Suspects {
     }
 
     fn id_of(&self, (labels, _): &SeriesPoints) -> SeriesId {
-        SeriesId::of(&self.tenant, labels)
+        SeriesId::from_labels(&self.tenant, labels)
     }
 }

@@ -54,7 +54,7 @@ fn fields(message: &[u8]) -> Vec<Field> {
     while !cursor.is_empty() {
         let key = cursor.key().expect("from prost");
         let wire_type =
-            [VARINT, FIXED64, LENGTH].into_iter().find(|w| key == Key::of(key.field(), *w));
+            [VARINT, FIXED64, LENGTH].into_iter().find(|w| key == Key::new(key.field(), *w));
         let value = match wire_type {
             Some(VARINT) => cursor.varint().expect("from prost").to_le_bytes().to_vec(),
             Some(FIXED64) => cursor.fixed64().expect("from prost").to_le_bytes().to_vec(),

@@ -29,7 +29,7 @@ pub fn zstd(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Compresses into one zstd frame that declares only its window size, as streams do.
-pub fn zstd_of_window(bytes: &[u8], window_log: u32) -> Vec<u8> {
+pub fn zstd_with_window(bytes: &[u8], window_log: u32) -> Vec<u8> {
     let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).expect("it writes to memory");
     encoder.window_log(window_log).expect("it writes to memory");
     encoder.include_contentsize(false).expect("it writes to memory");

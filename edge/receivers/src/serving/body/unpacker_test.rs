@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::ReceiverMetrics;
-use crate::serving::compress::{deflate, gzip, raw_deflate, zstd, zstd_of_window};
+use crate::serving::compress::{deflate, gzip, raw_deflate, zstd, zstd_with_window};
 
 const LIMIT: usize = 1 << 20;
 
@@ -41,8 +41,8 @@ fn forms(body: &[u8]) -> Vec<(Coding, Vec<u8>)> {
         (Coding::Deflate, deflate(body)),
         (Coding::Deflate, raw_deflate(body)),
         (Coding::Zstd, zstd(body)),
-        (Coding::Zstd, zstd_of_window(body, 18)),
-        (Coding::Zstd, [zstd(first), skipped.to_vec(), zstd_of_window(second, 17)].concat()),
+        (Coding::Zstd, zstd_with_window(body, 18)),
+        (Coding::Zstd, [zstd(first), skipped.to_vec(), zstd_with_window(second, 17)].concat()),
         (Coding::Zstd, [skipped.to_vec(), zstd(&[]), zstd(body)].concat()),
     ]
 }
@@ -149,9 +149,10 @@ async fn only_large_bodies_wait_for_a_processing_permit() {
 async fn a_zstd_window_above_the_limit_is_bad_data() {
     let (budget, _) = budget(16 << 20);
     let body = mixed(LIMIT);
-    let largest = unpacked(Coding::Zstd, &[&zstd_of_window(&body, 23)], &budget).await;
+    let largest = unpacked(Coding::Zstd, &[&zstd_with_window(&body, 23)], &budget).await;
     assert!(largest.unwrap().bytes == body);
-    let refused = unpacked(Coding::Zstd, &[&zstd_of_window(&body, 24)], &budget).await.unwrap_err();
+    let refused =
+        unpacked(Coding::Zstd, &[&zstd_with_window(&body, 24)], &budget).await.unwrap_err();
     let RejectReason::BadData(message) = refused else { panic!("{refused:?}") };
     assert!(message.contains("16777216 bytes is larger than 8388608"), "{message}");
 }
@@ -176,7 +177,7 @@ async fn a_decoders_window_is_reserved_before_it_is_allocated() {
     let (budget, _) = budget(4 << 20);
     let body = mixed(1000);
     // The frame does not declare its length, so the decoder may need the whole window.
-    let refused = unpacked(Coding::Zstd, &[&zstd_of_window(&body, 23)], &budget).await;
+    let refused = unpacked(Coding::Zstd, &[&zstd_with_window(&body, 23)], &budget).await;
     assert_eq!(refused.unwrap_err(), RejectReason::Busy);
     let decoded = unpacked(Coding::Zstd, &[&zstd(&body)], &budget).await.unwrap();
     assert_eq!(decoded.bytes, body);

@@ -30,7 +30,7 @@ pub enum EntryContent {
 }
 
 /// A shard's response to a command.
-pub type Answer = Result<Ack, ProposeError>;
+pub type CommandResponse = Result<Ack, ProposeError>;
 
 const ENTRY_V1: u8 = 1;
 const BLANK: u8 = 0;

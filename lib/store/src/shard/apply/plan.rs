@@ -501,7 +501,7 @@ mod tests {
             let labels =
                 Labels::from_pairs([("a", "x".repeat(label_bytes)), ("n", number.to_string())]);
             let points = (0..days).map(|day| (day * DAY_MS + 1, SampleValue::Float(0))).collect();
-            let id = SeriesId::of(&tenant, &labels);
+            let id = SeriesId::from_labels(&tenant, &labels);
             deltas.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
         }
         plan(&deltas, ShardId(0), 1)

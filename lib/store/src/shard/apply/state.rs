@@ -15,7 +15,7 @@ use crate::family::DAY_MS;
 use crate::family::commit::CheckpointRow;
 use crate::log_position::Leader;
 use crate::run::RunList;
-use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_commands};
+use crate::shard::apply::log_entry::{CommandResponse, EntryContent, LogEntry, decode_commands};
 use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::catalogue::Catalogue;
@@ -46,7 +46,7 @@ pub(crate) struct ShardState {
 #[derive(Debug)]
 pub(crate) struct Applied {
     /// The response to each command, in order.
-    pub(crate) responses: Vec<Answer>,
+    pub(crate) responses: Vec<CommandResponse>,
     pub(crate) samples_expired: u64,
     pub(crate) samples_ahead: u64,
     pub(crate) samples_too_large: u64,

@@ -20,7 +20,7 @@ pub struct TenantSize {
 impl TenantSizes {
     /// Adds up each tenant's sizes over some shards. It reads nothing from the disk, and its time
     /// does not grow with the age of the data.
-    pub fn of(views: &[View]) -> Self {
+    pub fn from_views(views: &[View]) -> Self {
         let mut sizes = BTreeMap::<Tenant, TenantSize>::new();
         for view in views {
             for (tenant, in_catalogue) in view.catalogue.sizes() {

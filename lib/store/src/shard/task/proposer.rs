@@ -23,7 +23,7 @@ use crate::expire_series::ExpireSeries;
 use crate::family::tombstone::Tombstone;
 use crate::log_position::EntryId;
 use crate::metrics::StoreMetrics;
-use crate::shard::apply::log_entry::{Answer, is_alone, push_command};
+use crate::shard::apply::log_entry::{CommandResponse, is_alone, push_command};
 use crate::shard::model::view::View;
 use crate::shard::read::find::DeleteCandidates;
 use crate::shard::task::published_view::PublishedView;
@@ -42,14 +42,18 @@ pub trait Consensus: Send + Sync + 'static {
     /// Proposes an entry with these encoded commands, and waits until this node has applied it.
     /// Returns the response to each command. After an error, the commands may or may not be
     /// applied.
-    async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError>;
+    async fn propose(
+        &self,
+        shard: ShardId,
+        commands: Bytes,
+    ) -> Result<Vec<CommandResponse>, ProposeError>;
 
     /// Waits until this node has applied all entries of the shard that were acknowledged before the
     /// call. Returns false if the node has no replica that could catch up.
     async fn caught_up(&self, shard: ShardId) -> Result<bool, ProposeError>;
 
     /// Has another node apply a delete to a shard that this node cannot read.
-    async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer;
+    async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> CommandResponse;
 
     /// Whether the cluster has other nodes, from which lost data can be copied.
     fn has_peers(&self) -> bool;
@@ -196,7 +200,7 @@ impl Proposer {
     }
 
     /// Proposes an entry, and returns the response to each of its commands.
-    async fn propose(&mut self, commands: Writer, count: usize) -> Vec<Answer> {
+    async fn propose(&mut self, commands: Writer, count: usize) -> Vec<CommandResponse> {
         match self.consensus.propose(self.shard, commands.into_bytes().into()).await {
             Ok(responses) if responses.len() == count => responses,
             Ok(_) => vec![Err(self.unavailable(&"an operator has skipped the entry")); count],
@@ -214,7 +218,7 @@ impl Proposer {
         }
     }
 
-    async fn propose_one(&mut self, command: TimestampedCommand) -> Answer {
+    async fn propose_one(&mut self, command: TimestampedCommand) -> CommandResponse {
         let mut w = Writer::new();
         push_command(&command, &mut w);
         self.propose(w, 1).await.remove(0)
@@ -234,7 +238,7 @@ impl Proposer {
         &mut self,
         deletion: &DeleteRequest,
         candidates: Option<DeleteCandidates>,
-    ) -> Answer {
+    ) -> CommandResponse {
         if self.view().is_err() || !self.consensus.caught_up(self.shard).await? {
             return self.consensus.delete_elsewhere(self.shard, deletion).await;
         }
@@ -266,7 +270,7 @@ impl Proposer {
     /// Searches again for groups without retained data, since some may have got new data after the
     /// caller's search. It does so several times if other nodes propose entries meanwhile. What
     /// remains expires in the next round.
-    async fn expire_series(&mut self, tenant: Tenant, groups: Vec<GroupId>) -> Answer {
+    async fn expire_series(&mut self, tenant: Tenant, groups: Vec<GroupId>) -> CommandResponse {
         for _ in 0..EXPIRE_ATTEMPTS {
             if self.try_to_expire(&tenant, &groups).await? {
                 return Ok(Ack::Applied);

@@ -11,7 +11,7 @@ use tributary_wal::streams::{MetadataKey, StreamId, StreamsHandle};
 use crate::command::ShardCommand;
 use crate::export::{ExportError, Import};
 use crate::log_position::{Leader, LogPosition};
-use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, push_command};
+use crate::shard::apply::log_entry::{CommandResponse, EntryContent, LogEntry, push_command};
 use crate::shard::task::published_view::PublishedView;
 use crate::shard::task::request::{ApplyRequest, NOT_HERE, ReplaceShard, ShardRequest, ask};
 
@@ -132,7 +132,7 @@ impl Replica {
         &self,
         stream: StreamId,
         until: Index,
-    ) -> Result<Vec<Vec<Answer>>, ProposeError> {
+    ) -> Result<Vec<Vec<CommandResponse>>, ProposeError> {
         let request = |reply| ShardRequest::Apply(ApplyRequest { stream, until, reply });
         ask(self.shard, &self.requests, request).await?
     }

@@ -14,14 +14,14 @@ use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
 use crate::export::{ExportError, Import};
 use crate::family::commit::CheckpointRow;
-use crate::shard::apply::log_entry::Answer;
+use crate::shard::apply::log_entry::CommandResponse;
 use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 use crate::shard::read::find::DeleteCandidates;
 
 pub(crate) enum ProposerRequest {
     Proposal(Proposal),
-    Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<Answer>),
-    ExpireSeries(Tenant, Vec<GroupId>, oneshot::Sender<Answer>),
+    Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<CommandResponse>),
+    ExpireSeries(Tenant, Vec<GroupId>, oneshot::Sender<CommandResponse>),
     /// A request for the shard's task, which gets it after everything that was proposed before.
     Forward(ShardRequest),
 }
@@ -52,7 +52,7 @@ pub(crate) enum ShardRequest {
 pub(crate) struct ApplyRequest {
     pub(crate) stream: StreamId,
     pub(crate) until: Index,
-    pub(crate) reply: oneshot::Sender<Result<Vec<Vec<Answer>>, ProposeError>>,
+    pub(crate) reply: oneshot::Sender<Result<Vec<Vec<CommandResponse>>, ProposeError>>,
 }
 
 /// A request to export the shard's files into a folder, after a checkpoint.

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::family::Damaged;
 use crate::log_position::{EntryId, LogPosition};
 use crate::metrics::StoreMetrics;
-use crate::shard::apply::log_entry::{Answer, LogEntry};
+use crate::shard::apply::log_entry::{CommandResponse, LogEntry};
 use crate::shard::apply::state::ShardState;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
@@ -274,7 +274,7 @@ impl ShardService {
         &mut self,
         stream: StreamId,
         until: Index,
-    ) -> Result<Vec<Vec<Answer>>, ShardError> {
+    ) -> Result<Vec<Vec<CommandResponse>>, ShardError> {
         if stream != self.log.stream() {
             return Err(ShardError::Replaced);
         }
@@ -295,7 +295,11 @@ impl ShardService {
     }
 
     /// Applies one entry. A panic becomes an error, so that it stops only this shard.
-    fn apply_record(&mut self, index: Index, record: &Bytes) -> Result<Vec<Answer>, ShardError> {
+    fn apply_record(
+        &mut self,
+        index: Index,
+        record: &Bytes,
+    ) -> Result<Vec<CommandResponse>, ShardError> {
         let entry = LogEntry::decode(record).map_err(Damaged::from)?;
         let id = EntryId { index: index.0, hash: xxh3_64(record) };
         let is_skipped = self.consensus.is_skipped(self.options.shard, id);

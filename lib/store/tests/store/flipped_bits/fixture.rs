@@ -111,7 +111,7 @@ impl SentData {
     }
 
     pub(crate) fn series(&self) -> Vec<SeriesId> {
-        (0..self.groups).map(|n| SeriesId::of(&Tenant::default(), &series(n))).collect()
+        (0..self.groups).map(|n| SeriesId::from_labels(&Tenant::default(), &series(n))).collect()
     }
 }
 

@@ -46,7 +46,7 @@ impl Node {
         for view in self.store.views() {
             let tenant = Tenant::default();
             let shard = view.shard();
-            let id = SeriesId::of(&tenant, &series(shard));
+            let id = SeriesId::from_labels(&tenant, &series(shard));
             let found = view.samples(&tenant, &[id], 0, i64::MAX).await.expect("reads");
             counts.push((shard, found[0].len()));
         }
@@ -61,8 +61,9 @@ fn time_ms(seq: u64) -> i64 {
 /// Returns the labels of a series that belongs to `shard`.
 fn series(shard: ShardId) -> Labels {
     let named = |n: u32| Labels::from_pairs([("__name__", format!("m{n}"))]);
-    let is_home =
-        |labels: &Labels| SeriesId::of(&Tenant::default(), labels).shard(SHARDS) == shard.0;
+    let is_home = |labels: &Labels| {
+        SeriesId::from_labels(&Tenant::default(), labels).shard(SHARDS) == shard.0
+    };
     (0..).map(named).find(is_home).expect("there are many")
 }
 

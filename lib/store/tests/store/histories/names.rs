@@ -84,7 +84,7 @@ impl Residents {
         let series = (0..).map(|n| {
             let own = [("__name__".into(), "m".into()), ("n".into(), n.to_string())];
             let labels = Labels::from_pairs(own.into_iter().chain(more_labels.to_vec()));
-            (SeriesId::of(tenant, &labels), labels)
+            (SeriesId::from_labels(tenant, &labels), labels)
         });
         Residents {
             groups: groups

@@ -94,7 +94,7 @@ const PREPARED: std::ops::RangeInclusive<usize> = 128..=20_000;
 
 impl Options {
     pub fn shape(&self) -> Shape {
-        let plain = Shape::of(self.spans, self.groups);
+        let plain = Shape::new(self.spans, self.groups);
         let outcomes = self.outcomes.unwrap_or(match self.services {
             Some(_) => 1,
             None => plain.outcomes,

@@ -96,7 +96,7 @@ fn main() -> anyhow::Result<()> {
             if arguments.shuffled.is_none_or(|only| only == shuffled) {
                 let Arguments { spans, requests: count, .. } = arguments;
                 let shape =
-                    Shape { shuffled, distinct_values: shuffled, ..Shape::of(spans, *groups) };
+                    Shape { shuffled, distinct_values: shuffled, ..Shape::new(spans, *groups) };
                 let batch = requests(&shape, 7, count, START_NS, STEP_NS)?;
                 measure(&arguments, &batch, if shuffled { "shuffled" } else { "in order" });
             }

@@ -30,9 +30,9 @@ pub(crate) async fn feed(
     let began = Instant::now();
     let before = cpu::other_threads_seconds()?;
     let mut sender = BatchSender::new(store, 1);
-    let mut survey = Survey::of(shape);
+    let mut survey = Survey::new(shape);
     let mut content = DeltaSet::default();
-    for (nth, window) in (1..=shape.windows()).zip(Feed::of(shape)) {
+    for (nth, window) in (1..=shape.windows()).zip(Feed::new(shape)) {
         survey.add(&window);
         let end_ms = window.end_ms;
         add(&mut content, groups, window);

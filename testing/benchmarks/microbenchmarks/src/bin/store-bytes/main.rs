@@ -79,7 +79,7 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report>
     let store = Running::open(folder, Options::default()).await?;
     let (load, feeding) =
         feeding::feed(&store.handle, &groups, &arguments.shape, arguments.flush_windows).await?;
-    let mut fed = Sizes::of(folder)?;
+    let mut fed = Sizes::measure(folder)?;
     fed.families = store.disk.table_bytes().await?;
     let mut stopped = store.stop(folder).await?;
     let store = Running::open(folder, Options::default()).await?;

@@ -75,7 +75,7 @@ pub(crate) async fn compare(
     for (number, (id, group)) in groups.all.iter().enumerate() {
         let view = &views[usize::from(id.shard(store.shards()))];
         let expected: BTreeMap<i64, Delta> =
-            History::of(shape, number).filter(|(_, delta)| delta.count > 0).collect();
+            History::new(shape, number).filter(|(_, delta)| delta.count > 0).collect();
         for from_ms in [shape.start_ms(), shape.months_end_ms()] {
             let history = read(view, groups, *id, from_ms, shape.end_ms()).await?;
             equal(history, groups, from_ms, &expected).with_context(|| {
