@@ -16,10 +16,10 @@ use tributary_access::Fingerprint;
 use tributary_admin_proto::GetCaResponse;
 use tributary_identity::NodeIdentity;
 use tributary_link::PeerIdentity;
-use tributary_link::pki::{CertificateAuthority, PeerName, TrustedCas, certificate_fingerprint};
 use tributary_metadata::{AuditEvent, AuditRecord, CaChange, MetadataCommand, Rejection};
 use tributary_proto::link::{FetchCa, FetchedCa};
 use tributary_raft::{Cluster, log_record};
+use tributary_tls::pki::{CertificateAuthority, PeerName, TrustedCas, certificate_fingerprint};
 
 use crate::error::ControlError;
 

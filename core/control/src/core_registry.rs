@@ -2,10 +2,10 @@
 
 use tracing::{info, warn};
 use tributary_link::PeerIdentity;
-use tributary_link::pki::PeerName;
 use tributary_metadata::{MetadataCommand, RaftGroupId, Rejection, id_text};
 use tributary_proto::link::Join;
 use tributary_raft::{ChangeError, Cluster};
+use tributary_tls::pki::PeerName;
 
 use crate::error::ControlError;
 use crate::status::{ClusterStatus, group_that_needs, is_heard};

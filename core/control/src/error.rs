@@ -1,11 +1,11 @@
 //! Why a request to the control plane has failed.
 
 use thiserror::Error;
-use tributary_link::pki::{PeerName, PkiError};
 use tributary_metadata::{LockRejection, Rejection};
 use tributary_model::Tenant;
 use tributary_raft::ChangeError;
 use tributary_rules::RulesError;
+use tributary_tls::pki::{PeerName, PkiError};
 
 use crate::status::EdgeReports;
 

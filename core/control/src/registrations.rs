@@ -14,11 +14,11 @@ use tributary_admin_proto::{
     JoinRequest, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
 };
 use tributary_identity::issue_credentials;
-use tributary_link::pki::{NodeKey, PeerName, PublicKey, TrustedCas, certificate_fingerprint};
 use tributary_metadata::{Applicant, JoinRejection, MetadataCommand, Rejection, Token, TokenFault};
 use tributary_model::EdgeScope;
 use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
+use tributary_tls::pki::{NodeKey, PeerName, PublicKey, TrustedCas, certificate_fingerprint};
 
 use crate::api_keys::ApiKeys;
 use crate::ca_rotation::CaRotation;

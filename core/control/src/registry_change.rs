@@ -5,9 +5,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_access::RegistryChange;
 use tributary_admin_proto::RegistryChanged;
-use tributary_link::pki::PeerName;
 use tributary_metadata::MetadataCommand;
 use tributary_raft::Cluster;
+use tributary_tls::pki::PeerName;
 
 use crate::edges::EdgeRegistry;
 use crate::error::ControlError;

@@ -4,12 +4,12 @@ use tributary_access::Fingerprint;
 use tributary_access::stored::Field;
 use tributary_admin_proto::{CreateTokenRequest, TokenInfo};
 use tributary_identity::is_on_loopback;
-use tributary_link::pki::{PeerName, check_host};
 use tributary_metadata::{MetadataCommand, Token};
 use tributary_model::EdgeScope;
 use tributary_proto::link::Levels;
 use tributary_proto::node;
 use tributary_raft::Cluster;
+use tributary_tls::pki::{PeerName, check_host};
 
 use crate::error::ControlError;
 

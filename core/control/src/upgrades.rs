@@ -2,9 +2,9 @@
 
 use tracing::{info, warn};
 use tributary_admin_proto::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusResponse};
-use tributary_link::pki::PeerName;
 use tributary_metadata::{LockRejection, MetadataCommand, Rejection, RolloutChange, archive_of};
 use tributary_raft::{ChangeError, Cluster};
+use tributary_tls::pki::PeerName;
 
 use crate::error::ControlError;
 use crate::status::ClusterStatus;

@@ -7,10 +7,10 @@ use tributary_admin_proto::{CreateTokenRequest, JoinRequest, TokenInfo};
 use tributary_control::ControlError;
 use tributary_core::Options;
 use tributary_disk::memory::MemoryDisk;
-use tributary_link::pki::NodeKey;
 use tributary_metadata::{JoinRejection, Rejection, TokenFault};
 use tributary_model::Duration;
 use tributary_runtime::testing::ManualClock;
+use tributary_tls::pki::NodeKey;
 
 use crate::support::start;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tributary_forward::Compression;
-use tributary_link::ClientTls;
 use tributary_model::{Encoding, Signal, Tenant};
+use tributary_tls::ClientTls;
 
 /// The space for the headers and the framing of a message, in bytes.
 const FRAMING_BYTES: u64 = 64 << 10;

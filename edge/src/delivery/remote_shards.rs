@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 use tributary_access::{Access, TenantRegistry};
 use tributary_disk::Files;
-use tributary_link::pki::TrustedCas;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
     CommandResponse, CopyUpdate, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, Levels,
@@ -27,6 +26,7 @@ use tributary_proto::{
     Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards,
 };
 use tributary_runtime::{Clock, MAX_CLOCK_OFFSET_MS};
+use tributary_tls::pki::TrustedCas;
 use tributary_wal::encode_message;
 
 use crate::delivery::bundles::{self, Bundles, Form};

@@ -11,9 +11,9 @@ use http::{HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
 use reqwest::{Body, Client, ClientBuilder, Proxy, Url};
 use tokio::time::Instant;
-use tributary_link::ClientTls;
 use tributary_model::Tenant;
 use tributary_runtime::{Cause, Outcome};
+use tributary_tls::ClientTls;
 
 use crate::error::{SettingsError, describe, root_cause};
 use crate::placeholders::fill_in_and_note;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tributary_link::ClientTls;
+use tributary_tls::ClientTls;
 
 /// How a server is reached. `docs/guides/outgoing-http.md` describes the fields. The texts have
 /// their placeholders, and not the secrets for which these stand.

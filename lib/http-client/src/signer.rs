@@ -31,7 +31,7 @@ impl Signer {
     pub(crate) fn new(settings: &SigV4) -> Result<Self, SettingsError> {
         // object_store uses the provider of the process. The call fails only if there is one
         // already.
-        let _ = tributary_link::provider().as_ref().clone().install_default();
+        let _ = tributary_tls::provider().as_ref().clone().install_default();
         // object_store offers its chain of credentials only as a part of a client for S3. That
         // client sends no request.
         let s3 = AmazonS3Builder::from_env()
@@ -113,7 +113,7 @@ mod tests {
     async fn a_token_file_with_a_line_break_fails_only_the_request() {
         use object_store::aws::AmazonS3ConfigKey as Key;
 
-        let _ = tributary_link::provider().as_ref().clone().install_default();
+        let _ = tributary_tls::provider().as_ref().clone().install_default();
         let has_line_breaks = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
         let s3 = AmazonS3Builder::new()
             .with_bucket_name("unused")

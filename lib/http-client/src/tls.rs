@@ -6,7 +6,7 @@ use reqwest::ClientBuilder;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
-use tributary_link::ClientTls;
+use tributary_tls::ClientTls;
 
 use crate::error::SettingsError;
 
@@ -32,7 +32,7 @@ pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, SettingsErro
             return Err(SettingsError::NoCa);
         }
     }
-    let config = ClientConfig::builder_with_provider(tributary_link::provider())
+    let config = ClientConfig::builder_with_provider(tributary_tls::provider())
         .with_safe_default_protocol_versions()
         .expect("the provider supports the default versions")
         .with_root_certificates(roots);

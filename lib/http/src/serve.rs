@@ -22,11 +22,12 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tracing::debug;
 use tributary_access::{ConnectionActivity, Evictable};
-use tributary_link::TcpAcceptor;
-use tributary_link::tcp::{
-    AcceptOptions, Alpn, ConnectionService, Incoming, Port, Stream, TlsPolicy, accept_loop,
-};
 use tributary_runtime::Shutdown;
+use tributary_tcp::{
+    AcceptOptions, ConnectionService, Incoming, Port, SecondProtocol, Stream, TlsPolicy,
+    accept_loop,
+};
+use tributary_tls::Alpn;
 
 use crate::escape_request::EscapeRequest;
 use crate::write_timeout::WriteTimeout;
@@ -54,7 +55,7 @@ pub struct Options {
     pub protocol: Protocol,
     pub tls: TlsPolicy,
     /// Takes the connections of edges, if the port also serves the link.
-    pub link: Option<TcpAcceptor>,
+    pub link: Option<Arc<dyn SecondProtocol>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +124,8 @@ impl ConnectionService for Server {
 
     async fn serve(&self, incoming: Incoming, (): ()) {
         let address = incoming.peer.ip().to_canonical();
-        let Ok((stream, slot)) = incoming.handshake_beside(self.options.link.as_ref()).await else {
+        let Ok((stream, slot)) = incoming.handshake_beside(self.options.link.as_deref()).await
+        else {
             return;
         };
         let client = Client { router: self.router.clone(), activity: slot.activity(), address };

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use thiserror::Error;
 use tributary_disk::DiskError;
 use tributary_link::IdentityError;
-use tributary_link::pki::PkiError;
+use tributary_tls::UnusableCertificate;
+use tributary_tls::pki::PkiError;
 
 pub(crate) type Result<T, E = CredentialsError> = std::result::Result<T, E>;
 
@@ -17,6 +18,8 @@ pub enum CredentialsError {
     Pki(#[from] PkiError),
     #[error(transparent)]
     Tls(#[from] IdentityError),
+    #[error(transparent)]
+    ServerCertificate(#[from] UnusableCertificate),
     #[error("cannot read {}: --data names the data folder of a node", .0.display())]
     Unreadable(PathBuf, #[source] std::io::Error),
     #[error(

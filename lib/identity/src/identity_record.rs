@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use tributary_admin_proto::NodeCredentials;
 use tributary_disk::Files;
-use tributary_link::pki::{CertificateAuthority, NodeKey};
+use tributary_tls::pki::{CertificateAuthority, NodeKey};
 
 use crate::error::{CredentialsError, Result};
 

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_disk::Files;
-use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
+use tributary_tls::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
 
 use crate::error::{CredentialsError, Result};
 use crate::identity_record::IdentityRecord;

@@ -9,13 +9,13 @@ use tokio::sync::Notify;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::NodeCredentials;
 use tributary_disk::Files;
-use tributary_link::ServerCertificates;
-use tributary_link::pki::{
+use tributary_link::{CongestionControl, Identity};
+use tributary_runtime::{Clock, Metric, metric_specs};
+use tributary_tls::ServerCertificates;
+use tributary_tls::pki::{
     CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, TrustedCas,
     certificate_fingerprint,
 };
-use tributary_link::{CongestionControl, Identity};
-use tributary_runtime::{Clock, Metric, metric_specs};
 
 use crate::error::{CredentialsError, Result};
 use crate::identity_record::{CA_FILE, IdentityRecord};

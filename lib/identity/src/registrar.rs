@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
-use tributary_link::pki::TrustedCas;
+use tributary_tls::pki::TrustedCas;
 
 /// The client of the registration service on the cores' admin ports. Each call tries one core after
 /// the other until one responds, and trusts those with a certificate of a CA in `ca`.

@@ -7,9 +7,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_admin_proto::{NodeCredentials, RenewRequest};
-use tributary_link::pki::TrustedCas;
 use tributary_link::quinn::Endpoint;
 use tributary_proto::node::CoreAddress;
+use tributary_tls::pki::TrustedCas;
 
 use crate::error::{CredentialsError, Result};
 use crate::node_identity::{CertificateAge, NodeIdentity, issue_credentials};

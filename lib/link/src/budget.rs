@@ -11,9 +11,9 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tributary_runtime::{Budget, NamedBudget, Permit, Share};
+use tributary_tls::pki::PeerName;
 
 use crate::frame::{MAX_BULK_BYTES, MAX_REQUEST_BYTES};
-use crate::pki::PeerName;
 
 const POOLS: usize = 4;
 /// The size of the largest legal request. No request counts as more, whatever it claims to be

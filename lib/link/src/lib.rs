@@ -8,37 +8,33 @@
 //! ```
 //!
 //! Both transports bring flow control and cancellation. An edge takes TCP only where QUIC does not
-//! work (decision 0107). Both sides show a certificate of the same CA ([`pki`]), which names them,
-//! so that no node can speak for another.
+//! work (decision 0107). Both sides show a certificate of the same CA, which names them, so
+//! that no node can speak for another.
 //!
-//! The caller passes in the [`Network`], so that the simulator can use its own. `tcp` has the
-//! machine's network, and the accept loop and TLS for the TCP ports.
+//! The caller passes in the [`Network`], so that the simulator can use its own. `SystemNetwork`
+//! is the machine's network.
 
 mod budget;
 mod client;
-mod client_tls;
 pub mod compression;
 pub mod frame;
-pub mod pki;
+mod identity;
 mod protocol_errors;
 mod server;
-mod server_certificates;
 #[cfg(feature = "tcp")]
-pub mod tcp;
+mod system_network;
 mod tcp_acceptor;
-mod tls;
 mod transport;
 
 pub use budget::RequestMemory;
 pub use client::{Addresses, Link, LinkError, LinkStatus, Network, PacketCounts};
-pub use client_tls::ClientTls;
+pub use identity::{CongestionControl, Identity, IdentityError, Validity};
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;
 pub use server::{LinkServer, LinkService, PeerIdentity};
-pub use server_certificates::ServerCertificates;
+#[cfg(feature = "tcp")]
+pub use system_network::{Proxy, SystemNetwork, connect_directly};
 pub use tcp_acceptor::{TcpAcceptor, TcpConnections};
-pub use tls::provider;
-pub use tls::{CongestionControl, Identity, IdentityError, Validity};
 pub use transport::{ByteStream, Transport};
 
 /// The declarations of this crate's metrics.

@@ -21,13 +21,13 @@ use tracing::{debug, warn};
 use tributary_access::Fingerprint;
 use tributary_proto::link::{LinkRequest, LinkResponse, RequestKind, ResponseKind};
 use tributary_runtime::{Shutdown, Task};
+use tributary_tls::pki::PeerName;
 
 use crate::budget::{PeerBudget, RequestMemory};
 use crate::compression::{Inflater, compress_response};
 use crate::frame;
-use crate::pki::PeerName;
+use crate::identity::{Certified, Identity, MAX_REQUESTS, TrustWatch};
 use crate::tcp_acceptor::{Accepted, TcpConnections};
-use crate::tls::{Certified, Identity, MAX_REQUESTS, TrustWatch};
 use crate::transport::{Receiver, Responder, http2};
 
 /// The node at the other end of a connection, as its certificate describes it.

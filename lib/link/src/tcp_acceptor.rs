@@ -8,7 +8,7 @@ use rustls::server::ClientHello;
 use tokio::sync::mpsc;
 use tokio_rustls::StartHandshake;
 
-use crate::tls::{ALPN, Identity, TrustWatch};
+use crate::identity::{ALPN, Identity, TrustWatch};
 use crate::transport::ByteStream;
 
 /// The connections that may wait for the server, which takes them at once while it runs.
@@ -55,5 +55,17 @@ impl TcpAcceptor {
             Err(error) => Err(error.to_string()),
         };
         let _ = self.accepted.send(Accepted { address, trust, handshake }).await;
+    }
+}
+
+#[cfg(feature = "tcp")]
+#[async_trait::async_trait]
+impl tributary_tcp::SecondProtocol for TcpAcceptor {
+    fn is_requested(&self, hello: &ClientHello<'_>) -> bool {
+        TcpAcceptor::is_for_link(hello)
+    }
+
+    async fn accept(&self, start: StartHandshake<tokio::net::TcpStream>, address: SocketAddr) {
+        TcpAcceptor::accept(self, start, address).await;
     }
 }

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::LazyConfigAcceptor;
-use tributary_link::pki::{CertificateAuthority, NodeKey};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{
     Addresses, ByteStream, Identity, Link, LinkError, LinkServer, LinkService, Network,
@@ -18,6 +17,7 @@ use tributary_link::{
 };
 use tributary_proto::link::{Identify, ReadFile, RequestKind, ResponseKind};
 use tributary_runtime::{MetricValue, Shutdown};
+use tributary_tls::pki::{CertificateAuthority, NodeKey};
 
 /// Responds to every request with a file that holds the peer's name, the name of the request and
 /// the length of the bulk data.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use tributary_access::Fingerprint;
-use tributary_link::pki::TrustedCas;
+use tributary_tls::pki::TrustedCas;
 
 use crate::cluster_metadata::ClusterMetadata;
 use crate::rejection::Rejection;

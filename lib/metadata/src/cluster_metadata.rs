@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tributary_access::TenantRegistry;
-use tributary_link::pki::PeerName;
 use tributary_model::{EdgeScope, Feed, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_runtime::DAY_MS;
+use tributary_tls::pki::PeerName;
 
 use crate::audit::{AuditLog, AuditOwner, AuditRecord};
 use crate::backup::BackupState;

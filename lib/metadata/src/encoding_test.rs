@@ -9,7 +9,6 @@ use tributary_access::{
     Fingerprint, Key, Limits, MetricRules, RegistryChange, Restrictions, Retention, Role, Scope,
     TemplateMode, TenantSpec,
 };
-use tributary_link::pki::{PeerName, TrustedCas};
 use tributary_model::{
     AttributeSum, Cutover, Date, Duration, Feed, FeedKind, MetricNames, ModelPrice, PriceList,
     Rename, Replacement, Sampling, SpanFilter, SpanProcessing, Tenant,
@@ -17,6 +16,7 @@ use tributary_model::{
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_span_names::{Template, TemplateChanges, TemplateState};
+use tributary_tls::pki::{PeerName, TrustedCas};
 
 use super::audit::{Actor, AuditEvent, AuditOwner, AuditRecord};
 use super::backup::{BackupChange, ShardBackup, UploadedEntries, Verification};

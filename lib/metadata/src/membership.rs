@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_link::pki::TrustedCas;
 use tributary_proto::link::{CoreMember, Cores};
 use tributary_proto::node::CoreAddress;
 use tributary_proto::{EdgeId, Timeline};
 use tributary_ring::REPLICAS;
+use tributary_tls::pki::TrustedCas;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::settings::Settings;

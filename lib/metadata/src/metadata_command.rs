@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tributary_access::{Fingerprint, RegistryChange};
-use tributary_link::pki::PeerName;
 use tributary_model::{EdgeScope, Feed};
 use tributary_proto::link::CoreMember;
 use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
+use tributary_tls::pki::PeerName;
 
 use crate::audit::AuditRecord;
 use crate::backup::BackupChange;

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_access::Fingerprint;
-use tributary_link::pki::PeerName;
 use tributary_model::{EdgeScope, Tenant};
 use tributary_runtime::DAY_MS;
+use tributary_tls::pki::PeerName;
 
 /// How long the public key of a removed edge is remembered. No certificate for the link lives as
 /// long.

@@ -2,8 +2,8 @@
 
 use thiserror::Error;
 use tributary_access::RegistryRejection;
-use tributary_link::pki::PeerName;
 use tributary_proto::link::UnfitBuild;
+use tributary_tls::pki::PeerName;
 
 use crate::membership::ReplaceRejection;
 use crate::raft_group_id::RaftGroupId;

@@ -5,9 +5,9 @@ use std::cmp::max_by_key;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tributary_link::pki::PeerName;
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Cores};
+use tributary_tls::pki::PeerName;
 
 use crate::cluster_metadata::{ClusterMetadata, Placement};
 use crate::membership::{Departure, Membership, Rebuild};

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_link::pki::PeerName;
+use tributary_tls::pki::PeerName;
 
 use crate::registrations::Registrations;
 

@@ -9,8 +9,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
-use tributary_link::pki::{CORE_DNS_NAME, TrustedCas};
-use tributary_link::tcp::{self, Alpn, SystemNetwork};
+use tributary_link::SystemNetwork;
+use tributary_tls::Alpn;
+use tributary_tls::pki::{CORE_DNS_NAME, TrustedCas};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,7 +22,9 @@ pub async fn connect(address: &str, ca: Option<TrustedCas>) -> Result<Channel> {
         bail!("{address:?} is not the address of an admin port, such as localhost:7444");
     }
     // Without TLS, a proxy would see the API key.
-    let Some(ca) = ca else { return channel(tcp::connect_directly(address).await?).await };
+    let Some(ca) = ca else {
+        return channel(tributary_link::connect_directly(address).await?).await;
+    };
     let network = SystemNetwork::from_env();
     let failure = match secure(network.connect(address).await?, address, ca).await {
         Ok(channel) => return Ok(channel),
@@ -29,7 +32,7 @@ pub async fn connect(address: &str, ca: Option<TrustedCas>) -> Result<Channel> {
     };
     // The proxy may intercept TLS, and be meant only for the internet.
     if network.proxy_for(address).is_some()
-        && let Ok(stream) = tcp::connect_directly(address).await
+        && let Ok(stream) = tributary_link::connect_directly(address).await
     {
         return secure(stream, address, ca).await;
     }
@@ -37,7 +40,7 @@ pub async fn connect(address: &str, ca: Option<TrustedCas>) -> Result<Channel> {
 }
 
 async fn secure(stream: TcpStream, address: &str, ca: TrustedCas) -> Result<Channel> {
-    let handshake = Box::pin(tcp::connect(stream, ca, CORE_DNS_NAME, Alpn::Http2));
+    let handshake = Box::pin(tributary_tls::connect(stream, ca, CORE_DNS_NAME, Alpn::Http2));
     let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.with_context(|| {
         format!(
             "the core at {address} does not answer: it may still be starting, as its log would say"

@@ -9,7 +9,7 @@ use tonic::{Code, Response, Status};
 use tributary_admin_proto::registration_client::RegistrationClient;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_identity::{CallError, Registrar};
-use tributary_link::pki::TrustedCas;
+use tributary_tls::pki::TrustedCas;
 
 use crate::connect::connect;
 

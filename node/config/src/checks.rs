@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
-use tributary_link::ClientTls;
 use tributary_model::{SpanProcessing, Tenant};
+use tributary_tls::ClientTls;
 
 use crate::yaml::quoted;
 

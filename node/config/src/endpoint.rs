@@ -5,8 +5,8 @@ use std::path::Path;
 
 use http::{HeaderName, Uri};
 use tributary_http_client::{EndpointSettings, SigV4, is_https};
-use tributary_link::ClientTls;
 use tributary_model::Duration;
+use tributary_tls::ClientTls;
 
 use crate::checks::Checks;
 use crate::yaml::quoted;
@@ -35,7 +35,7 @@ macro_rules! server_section {
             /// Basic authentication. The password must be `${env:NAME}` or `${file:PATH}`.
             pub basic_auth: Option<tributary_http_client::BasicAuth>,
             pub sigv4: Option<tributary_http_client::SigV4>,
-            pub tls: tributary_link::ClientTls,
+            pub tls: tributary_tls::ClientTls,
             /// The URL of an HTTP proxy. If empty, the environment names it.
             pub proxy_url: String,
             /// The time for one request. Each 16 KiB of its body add a second.

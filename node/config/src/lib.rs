@@ -40,7 +40,7 @@ use checks::Checks;
 pub use checks::InvalidValue;
 pub use endpoint::ImportSource;
 pub use error::Error;
-pub use memory::{Budgets, Machine, Memory, Role};
+pub use memory::{Budgets, MIN_LINK_BYTES, Machine, Memory, Role};
 pub use sections::backup::Backup;
 pub use sections::cluster::Cluster;
 pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal};

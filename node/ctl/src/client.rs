@@ -25,8 +25,8 @@ use tributary_admin_proto::{
 };
 use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
-use tributary_link::pki::TrustedCas;
 use tributary_runtime::{Clock, SystemClock};
+use tributary_tls::pki::TrustedCas;
 
 use crate::session_file::SessionFile;
 

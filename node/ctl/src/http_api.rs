@@ -12,9 +12,9 @@ use tributary_client::read_secret;
 use tributary_config::ImportSource;
 use tributary_http_client::{Endpoint, EndpointSettings, Request, Response};
 use tributary_identity::CA_FILE;
-use tributary_link::ClientTls;
 use tributary_model::Tenant;
 use tributary_runtime::{Backoff, Cause, Outcome};
+use tributary_tls::ClientTls;
 
 use crate::client::{KEY_VARIABLE, default_data};
 

@@ -12,8 +12,8 @@ use tributary_admin_proto::{
 };
 use tributary_client::{check_key, read_secret};
 use tributary_identity::{IdentityRecord, OPERATOR_KEY_FILE};
-use tributary_link::pki::NodeKey;
 use tributary_model::Duration;
+use tributary_tls::pki::NodeKey;
 
 use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes, write_secret};
 use crate::table::{after, age, expiry, table};

@@ -16,7 +16,7 @@ use rustls::pki_types::pem::PemObject;
 use thiserror::Error;
 use tokio::time::timeout;
 use tower::{BoxError, ServiceBuilder};
-use tributary_link::tcp::{ServerCertificate, verifier};
+use tributary_tls::{ServerCertificate, verifier};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 

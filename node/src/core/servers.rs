@@ -11,6 +11,7 @@ use tributary_core::CoreHandle;
 use tributary_http as http;
 use tributary_http::{Guard, Protocol, Routes};
 use tributary_oidc::SignIn;
+use tributary_tcp::SecondProtocol;
 
 use super::audit::audited;
 use super::query_api::QueryApi;
@@ -138,7 +139,10 @@ impl CoreProcess {
         let router = audited(service.router(pod_joins, sign_in), &self.core.handle().cluster);
         let router = Guard { keys, ..process.endpoints().guard().clone() }
             .protect_grpc(router, admin::required_permission);
-        let link = self.link_acceptor.clone();
+        let link = self
+            .link_acceptor
+            .clone()
+            .map(|acceptor| Arc::new(acceptor) as Arc<dyn SecondProtocol>);
         let grpc =
             http::Options { protocol: Protocol::Grpc, tls, link, ..http::Options::default() };
         process

@@ -13,8 +13,8 @@ use tributary_config::{Config, Destination, Protocol};
 use tributary_exporter::{self as otlp, OtlpExporter};
 use tributary_forward::{Compression, Exporter, ForwardingHandle};
 use tributary_http_client::fill_in;
-use tributary_link::ClientTls;
 use tributary_model::Tenant;
+use tributary_tls::ClientTls;
 
 use crate::kafka;
 

@@ -19,10 +19,10 @@ use tracing::{error, info, warn};
 use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_control::Control;
 use tributary_identity::{JoinToken, NodeIdentity};
-use tributary_link::pki::{PeerName, TrustedCas, certificate_fingerprint};
 use tributary_model::EdgeScope;
 use tributary_raft::Cluster;
 use tributary_runtime::Budget;
+use tributary_tls::pki::{PeerName, TrustedCas, certificate_fingerprint};
 
 use super::api::{ApiError, Installation};
 use crate::admin::status;

@@ -15,7 +15,7 @@ use tributary_admin_proto::{
 };
 use tributary_client::{ARCHIVE_PATH, call_any};
 use tributary_identity::{CallError, IdentityRecord};
-use tributary_link::pki::{PeerName, TrustedCas};
+use tributary_tls::pki::{PeerName, TrustedCas};
 
 use super::PortArgs;
 

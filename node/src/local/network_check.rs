@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout};
 use tributary_client::SCRIPT_PATH;
 use tributary_config::LinkTransport;
 use tributary_identity::{CredentialsError, IdentityRecord, JoinToken, Role};
-use tributary_link::pki::{CORE_DNS_NAME, TrustedCas};
-use tributary_link::tcp::{self, Alpn, Proxy, SystemNetwork};
-use tributary_link::{Addresses, Identity, Link, ProtocolErrors};
+use tributary_link::{Addresses, Identity, Link, ProtocolErrors, Proxy, SystemNetwork};
 use tributary_runtime::{Clock, MAX_CLOCK_OFFSET_MS, SystemClock};
+use tributary_tls::Alpn;
+use tributary_tls::pki::{CORE_DNS_NAME, TrustedCas};
 
 use crate::edge::CoreList;
 use crate::process::Options;
@@ -156,7 +156,8 @@ impl Check {
     async fn directly(&self, address: &str, findings: &mut Findings) -> Option<i64> {
         findings.resolve(address).await?;
         let describe = |_: &_| "a direct connection works".into();
-        let stream = findings.note("TCP", tcp::connect_directly(address).await, describe);
+        let stream =
+            findings.note("TCP", tributary_link::connect_directly(address).await, describe);
         self.verify_core(stream, findings).await
     }
 
@@ -171,7 +172,7 @@ impl Check {
     /// Verifies the core, and compares this machine's clock with the header `Date` of a response.
     async fn clock_offset_ms(&self, stream: TcpStream) -> Result<i64> {
         let mut stream =
-            Box::pin(tcp::connect(stream, self.ca, CORE_DNS_NAME, Alpn::Http1)).await?;
+            Box::pin(tributary_tls::connect(stream, self.ca, CORE_DNS_NAME, Alpn::Http1)).await?;
         stream.write_all(format!("HEAD {SCRIPT_PATH} HTTP/1.0\r\n\r\n").as_bytes()).await?;
         let mut response = Vec::new();
         // The date is enough, however the connection ends.

@@ -9,10 +9,9 @@ use http::Method;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
 use reqwest::RequestBuilder;
 use tributary_http_client::{self as http_client, Response, root_cause};
-use tributary_link::pki::NODE_DNS_NAME;
-use tributary_link::tcp::{Alpn, client_config};
-use tributary_link::{ClientTls, ServerCertificates};
 use tributary_model::{Labels, Signal};
+use tributary_tls::pki::NODE_DNS_NAME;
+use tributary_tls::{Alpn, ClientTls, ServerCertificates, client_config};
 
 #[derive(Clone, Debug)]
 pub struct Target {
@@ -165,9 +164,9 @@ mod tests {
     use axum::Router;
     use axum::routing::post;
     use http::HeaderMap;
-    use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName};
-    use tributary_link::tcp::TlsPolicy;
     use tributary_runtime::{Clock, Shutdown, SystemClock};
+    use tributary_tcp::TlsPolicy;
+    use tributary_tls::pki::{CertificateAuthority, NodeKey, PeerName};
 
     use super::*;
     use crate::process::ports::listen_anywhere;

@@ -10,8 +10,8 @@ use tributary_client::{GrpcRegistrar, read_secret};
 use tributary_config::Config;
 use tributary_disk::Files;
 use tributary_identity::{JoinOptions, Role, bootstrap, is_registered, join};
-use tributary_link::pki::{CertificateAuthority, PeerName};
 use tributary_runtime::{Clock, SystemClock};
+use tributary_tls::pki::{CertificateAuthority, PeerName};
 
 use crate::backup;
 use crate::kubernetes::{self, FirstStart};

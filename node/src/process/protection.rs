@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_access::KeyPolicy;
 use tributary_config::{Listen, RequireApiKeys, Tls};
-use tributary_link::ServerCertificates;
-use tributary_link::tcp::{ClientCertificates, TlsPolicy};
+use tributary_tcp::TlsPolicy;
+use tributary_tls::{ClientCertificates, ServerCertificates};
 
 const READ_FILES_EVERY: Duration = Duration::from_secs(5);
 

@@ -13,12 +13,12 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_disk::{Disk, Files};
-use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_metadata::{Departure, Membership, RestoredState};
 use tributary_proto::link::{CoreIdentity, Join, RequestKind, ResponseKind};
 use tributary_runtime::ClusterClock;
 use tributary_store::Store;
+use tributary_tls::pki::PeerName;
 use tributary_wal::message::{inflated_bundle_bytes, inflated_bytes};
 use tributary_wal::packed_bundle::UNPACKED_MESSAGE_BYTES;
 

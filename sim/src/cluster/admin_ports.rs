@@ -15,8 +15,8 @@ use tributary_identity::{
     Role,
 };
 use tributary_link::CongestionControl;
-use tributary_link::pki::{CertificateAuthority, TrustedCas};
 use tributary_runtime::{Clock, SystemClock};
+use tributary_tls::pki::{CertificateAuthority, TrustedCas};
 
 use super::surroundings::Surroundings;
 use crate::disk::SimDisk;

@@ -10,12 +10,12 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tributary_access::Fingerprint;
 use tributary_core::CoreHandle;
-use tributary_link::pki::PeerName;
 use tributary_link::{LinkService, PeerIdentity};
 use tributary_proto::link::{RequestKind, ResponseKind};
 use tributary_proto::{
     BootId, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Timeline,
 };
+use tributary_tls::pki::PeerName;
 use tributary_wal::message::decode_message;
 use tributary_wal::packed_bundle::messages_of;
 

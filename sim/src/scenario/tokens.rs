@@ -5,8 +5,8 @@ use futures::future::join_all;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest, TokenInfo};
 use tributary_control::ControlError;
-use tributary_link::pki::NodeKey;
 use tributary_runtime::DAY_MS;
+use tributary_tls::pki::NodeKey;
 
 use super::world::World;
 use crate::clock::now_ms;

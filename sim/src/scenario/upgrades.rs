@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use tokio::time::Instant;
 use tributary_admin_proto::ReportReleaseRequest;
 use tributary_control::{ControlError, UpgradeWait};
-use tributary_link::pki::PeerName;
+use tributary_tls::pki::PeerName;
 
 use super::world::World;
 use crate::cluster::{CoreNode, Outage};

@@ -1,9 +1,9 @@
 //! The content of a metadata object, before it is encrypted.
 
 use tributary_access::stored::Stored;
-use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::ClusterMetadata;
 use tributary_model::codec::{Reader, Writer};
+use tributary_tls::pki::CertificateAuthority;
 
 /// Encodes the cluster metadata with the CA. `ca` is `None` for `tributary dev` on loopback, which
 /// has no CA.

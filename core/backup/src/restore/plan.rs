@@ -2,10 +2,10 @@
 
 use tracing::{info, warn};
 use tributary_access::stored::Stored;
-use tributary_link::pki::{CertificateAuthority, TrustedCas};
 use tributary_metadata::{ClusterMetadata, RuleStates};
 use tributary_model::rfc3339;
 use tributary_proto::link::Levels;
+use tributary_tls::pki::{CertificateAuthority, TrustedCas};
 
 use crate::error::{BackupError, Result, unless_damaged};
 use crate::gap::Gap;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 use tributary_disk::Files;
-use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{
     Actor, AuditEvent, AuditOwner, AuditRecord, DataLoss, LossCause, Membership, RestoredState,
     SignOuts,
 };
 use tributary_model::rfc3339;
 use tributary_raft::{LinkedCore, log_record};
+use tributary_tls::pki::CertificateAuthority;
 
 use super::pending::PendingRestore;
 use super::plan::Plan;

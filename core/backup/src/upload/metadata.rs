@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_access::stored::Stored;
-use tributary_link::pki::certificate_fingerprint;
 use tributary_metadata::{BackupChange, ClusterMetadata, RuleStates};
+use tributary_tls::pki::certificate_fingerprint;
 
 use super::uploader::Uploader;
 use crate::error::Result;

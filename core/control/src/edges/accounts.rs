@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tributary_link::pki::PeerName;
 use tributary_metadata::Registrations;
+use tributary_tls::pki::PeerName;
 
 use super::row_filter::KnownIds;
 use super::throttle::Throttle;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tributary_link::pki::PeerName;
+use tributary_tls::pki::PeerName;
 
 /// An edge is refused for this long at the beginning of each period.
 const REFUSAL: Duration = Duration::from_secs(5);

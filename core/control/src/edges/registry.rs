@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use tracing::debug;
 use tributary_access::stored::Field;
 use tributary_admin_proto::{EdgeStatus, RegistryChanged, SetEdgeScopeRequest, StatusResponse};
-use tributary_link::pki::PeerName;
 use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_model::Tenant;
 use tributary_proto::link::CloseEdges;
 use tributary_proto::{EdgeId, ProposeError};
 use tributary_raft::Cluster;
+use tributary_tls::pki::PeerName;
 
 use super::service::{TOO_OLD_FOR_LABELS, can_follow};
 use crate::error::ControlError;

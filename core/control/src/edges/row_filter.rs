@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_identity::is_on_loopback;
-use tributary_link::pki::PeerName;
 use tributary_metadata::{ClusterMetadata, DataLoss, LossCause};
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{
@@ -24,6 +23,7 @@ use tributary_proto::{DeltaBatch, ProducerMessage, ProposeError, ShardId};
 use tributary_raft::{Cluster, ReplicationError};
 use tributary_runtime::{DAY_MS, off_runtime_if_large};
 use tributary_store::DeleteRequest;
+use tributary_tls::pki::PeerName;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
 use super::throttle::Throttle;

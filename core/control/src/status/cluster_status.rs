@@ -14,13 +14,13 @@ use tributary_admin_proto::{
     BackupStatus, CorePhase, CoreStatus, EdgeStatus, FaultyLink, LogEntryId, LossStatus,
     ReplicaStatus, ShardStatus, StatusResponse,
 };
-use tributary_link::pki::PeerName;
 use tributary_metadata::{DataLoss, Departure, RaftGroupId, id_text, newest_level};
 use tributary_proto::ShardId;
 use tributary_proto::link::Status;
 use tributary_raft::{Cluster, ReplicationError};
 use tributary_rules::{Rules, RulesHealth};
 use tributary_store::{EntryId, ShardFailure};
+use tributary_tls::pki::PeerName;
 
 use super::backup::{backup_status, backup_warnings};
 use super::divergence::Divergence;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tributary_access::{AllowedHosts, KeyPolicy};
-use tributary_link::tcp::TlsPolicy;
+use tributary_tcp::TlsPolicy;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {

@@ -15,7 +15,7 @@ use super::rate_limit::RateLimit;
 use super::routes::Route;
 use crate::compression::{Compressor, inflate_response};
 use crate::frame;
-use crate::tls::Validity;
+use crate::identity::Validity;
 use crate::transport::{ByteCounts, Delivery, Receiver, Sender, http2};
 
 /// The least number of bytes that must arrive at the core within a response timeout, while a

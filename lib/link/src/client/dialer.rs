@@ -13,11 +13,11 @@ use quinn::{ConnectionError, Endpoint};
 use rustls::pki_types::ServerName;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
+use tributary_tls::pki::CORE_DNS_NAME;
 
 use super::connection::{Connection, Multiplexer};
 use super::routes::{Attempts, Route};
-use crate::pki::CORE_DNS_NAME;
-use crate::tls::Identity;
+use crate::identity::Identity;
 use crate::transport::{ByteCounts, ByteStream, Metered, Transport, http2};
 
 /// The timeout for a core's handshake with another core.

@@ -24,8 +24,8 @@ use self::dialer::{Dialer, explain};
 use self::rate_limit::RateLimit;
 pub use self::routes::Addresses;
 use self::routes::Routes;
+use crate::identity::Identity;
 use crate::protocol_errors::ProtocolErrors;
-use crate::tls::Identity;
 use crate::transport::Transport;
 
 /// Connects to one of several cores, and to the next one when the connection fails.

@@ -28,7 +28,7 @@ use tributary_runtime::{Counter, Task};
 
 use super::{ByteCounts, ByteStream, Delivery, Metered, Receiver, Responder, Sender};
 use crate::budget::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
-use crate::tls::{EDGE_IDLE_TIMEOUT, EDGE_KEEP_ALIVE, MAX_REQUESTS};
+use crate::identity::{EDGE_IDLE_TIMEOUT, EDGE_KEEP_ALIVE, MAX_REQUESTS};
 
 /// HTTP/2 demands a URL, which means nothing here.
 const URL: &str = "https://core.tributary/";

@@ -11,13 +11,15 @@
 //! still accepts requests. That part also covers the gaps between allocations, which can be as
 //! large as the head and the index cache themselves. Nothing is allocated in advance.
 
-use tributary_link::RequestMemory;
 use tributary_query::POINT_BYTES;
 use tributary_receivers::serving::MIN_FLOW_CONTROL_BYTES;
 
 use super::setting::{Machine, Memory, Role};
 use crate::{Config, Size};
 
+/// The least memory in bytes that a core reserves for the requests of other nodes. With it, each of
+/// the link's pools holds two of the largest requests.
+pub const MIN_LINK_BYTES: usize = 520 << 20;
 const MIB: usize = 1 << 20;
 const GIB: usize = 1 << 30;
 
@@ -148,7 +150,7 @@ impl Budgets {
                 .clamp(128 * MIB, 512 * MIB)
                 .max(2 * config.receivers.max_request_size.in_memory()),
             flow_control_bytes: (max_connections * MIN_FLOW_CONTROL_BYTES).max(64 * MIB),
-            link_bytes: by_role((flush_bytes / 2).max(RequestMemory::MIN_BYTES), 0),
+            link_bytes: by_role((flush_bytes / 2).max(MIN_LINK_BYTES), 0),
             head_bytes: by_role(head, 0),
             index_cache_bytes: by_role((pool / 16).clamp(4 * MIB, GIB), 0),
             active_series_bytes: by_role(pool / 16, 0),

@@ -43,7 +43,7 @@ fn from_six_gib_the_pools_of_the_link_fit_between_the_soft_and_the_hard_limit() 
             "{limits:?}"
         );
     }
-    assert_eq!(budgets("memory: 512MiB", Role::Core, 2).link_bytes, RequestMemory::MIN_BYTES);
+    assert_eq!(budgets("memory: 512MiB", Role::Core, 2).link_bytes, MIN_LINK_BYTES);
 }
 
 #[test]

@@ -7,5 +7,5 @@
 mod budgets;
 mod setting;
 
-pub use budgets::Budgets;
+pub use budgets::{Budgets, MIN_LINK_BYTES};
 pub use setting::{Machine, Memory, Role};

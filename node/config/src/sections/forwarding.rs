@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use http::Uri;
 use serde::{Deserialize, Serialize};
 use tributary_forward::{AttributeEdits, Compression, Edits, Filter, Masks};
-use tributary_link::ClientTls;
 use tributary_model::{Duration, Signal, Tenant};
+use tributary_tls::ClientTls;
 
 use super::kafka::Kafka;
 use crate::Size;

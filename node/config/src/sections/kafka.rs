@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tributary_link::ClientTls;
 use tributary_model::{Signal, Tenant};
+use tributary_tls::ClientTls;
 
 use crate::checks::Checks;
 use crate::yaml::{ToYaml, YamlWriter};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use tributary_link::pki::check_host;
 use tributary_model::Tenant;
+use tributary_tls::pki::check_host;
 
 use crate::checks::Checks;
 use crate::yaml::{choice, quoted, section};

@@ -6,9 +6,9 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 use tributary_access::{Role, Scope};
 use tributary_http_client::{EndpointSettings, is_https};
-use tributary_link::ClientTls;
 use tributary_metadata::SignOuts;
 use tributary_model::{Duration, Tenant};
+use tributary_tls::ClientTls;
 
 use crate::checks::Checks;
 use crate::endpoint::{check_settings, check_url};

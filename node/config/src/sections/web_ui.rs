@@ -1,6 +1,6 @@
 //! The section `web_ui`.
 
-use tributary_link::ClientTls;
+use tributary_tls::ClientTls;
 
 use super::oidc::check_sign_in_url;
 use crate::checks::Checks;

@@ -10,8 +10,8 @@ use tributary_admin_proto::json::non_empty;
 use tributary_admin_proto::{
     FinishUpgradeRequest, ForgetFailuresRequest, GetRolloutRequest, NodeRelease, RolloutStatus,
 };
-use tributary_link::pki::PeerName;
 use tributary_metadata::archive_of;
+use tributary_tls::pki::PeerName;
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::{UNREACHABLE_TIMEOUT, once_reachable};

@@ -15,9 +15,8 @@ use sniff::{Protocol, Sniffed};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 use tributary_access::{ConnectionSlot, Evictable};
-use tributary_link::tcp::{
-    self, AcceptOptions, Alpn, ConnectionService, HandshakeError, Incoming, accept_loop,
-};
+use tributary_tcp::{AcceptOptions, ConnectionService, HandshakeError, Incoming, accept_loop};
+use tributary_tls::Alpn;
 
 use super::Listeners;
 use super::options::Options;
@@ -59,8 +58,8 @@ pub(crate) async fn serve(listeners: Listeners, options: Options, service: Servi
     };
     let http = PortServer { port: Port::Http, ..grpc.clone() };
     let ports = vec![
-        tcp::Port { listeners: listeners.grpc, alpn: Alpn::Http2, service: grpc },
-        tcp::Port { listeners: listeners.http, alpn: Alpn::Both, service: http },
+        tributary_tcp::Port { listeners: listeners.grpc, alpn: Alpn::Http2, service: grpc },
+        tributary_tcp::Port { listeners: listeners.http, alpn: Alpn::Both, service: http },
     ];
     accept_loop(ports, accept_options, shutdown).await;
 }

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tributary_link::tcp::Stream;
+use tributary_tcp::Stream;
 
 use super::stage::Stage;
 use super::time_slice::TimeSlice;
@@ -149,7 +149,8 @@ mod tests {
     use tokio::io::AsyncWriteExt;
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::unconstrained;
-    use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
+    use tributary_tcp::{TlsAcceptor, TlsPolicy};
+    use tributary_tls::Alpn;
 
     use super::*;
 

@@ -13,17 +13,17 @@ use tracing::debug;
 use tributary_access::ConnectionSlot;
 use tributary_runtime::Shutdown;
 
-use super::server::{Stream, TlsAcceptor};
-use crate::tcp_acceptor::TcpAcceptor;
+use crate::second_protocol::SecondProtocol;
+use crate::tls_acceptor::{Stream, TlsAcceptor};
 
 /// A connection that the accept loop has admitted, and of which nothing has been read.
 pub struct Incoming {
     pub peer: SocketAddr,
     pub slot: ConnectionSlot,
-    pub(super) stream: TcpStream,
-    pub(super) tls: TlsAcceptor,
-    pub(super) timeout: Duration,
-    pub(super) shutdown: Shutdown,
+    pub(crate) stream: TcpStream,
+    pub(crate) tls: TlsAcceptor,
+    pub(crate) timeout: Duration,
+    pub(crate) shutdown: Shutdown,
 }
 
 /// Why a connection has ended before its handshake did.
@@ -46,16 +46,16 @@ impl Incoming {
         self.handshake_beside(None).await
     }
 
-    /// Makes the TLS handshake like [`Incoming::handshake`], on a port that also serves the `link`.
-    /// An edge's connection is passed to the link, and gives [`HandshakeError::Closed`] here.
+    /// Makes the TLS handshake like [`Incoming::handshake`], on a port that also serves a `second`
+    /// protocol. A connection for that protocol is passed on, and gives [`HandshakeError::Closed`].
     pub async fn handshake_beside(
         self,
-        link: Option<&TcpAcceptor>,
+        second: Option<&dyn SecondProtocol>,
     ) -> Result<(Stream, ConnectionSlot), HandshakeError> {
         // Responses are written at once, so Nagle's algorithm would only delay them.
         let _ = self.stream.set_nodelay(true);
         // The box keeps the large state of a handshake out of the connection's task.
-        let accepting = timeout(self.timeout, Box::pin(self.tls.accept(self.stream, link)));
+        let accepting = timeout(self.timeout, Box::pin(self.tls.accept(self.stream, second)));
         let accepted = tokio::select! {
             accepted = accepting => accepted.map_err(|_| HandshakeError::TimedOut)?,
             () = self.slot.evicted() => return Err(HandshakeError::Closed),

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tokio::task::coop::consume_budget;
 
 use super::*;
-use crate::tcp::HandshakeError;
+use crate::HandshakeError;
 
 /// The timeout for events that have to happen in a test.
 const LONG: Duration = Duration::from_secs(60);

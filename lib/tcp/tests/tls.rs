@@ -1,13 +1,12 @@
 //! A new node recognises a core by the hash of the CA alone.
-#![cfg(feature = "tcp")]
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use tokio::net::{TcpListener, TcpStream};
-use tributary_link::ServerCertificates;
-use tributary_link::pki::{CORE_DNS_NAME, CertificateAuthority, NodeKey, TrustedCas};
-use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy, connect};
+use tributary_tcp::{TlsAcceptor, TlsPolicy};
+use tributary_tls::pki::{CORE_DNS_NAME, CertificateAuthority, NodeKey, TrustedCas};
+use tributary_tls::{Alpn, ServerCertificates, connect};
 
 /// Connects to a server that has a certificate of `issuer`, and sends that of `trusted` after it.
 async fn handshake(

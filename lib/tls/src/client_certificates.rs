@@ -13,31 +13,38 @@ use tributary_model::Tenant;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::crypto::{UnusableCertificate, provider};
 use crate::pki::PeerName;
-use crate::tls::{IdentityError, provider, tls};
 
 /// The user's CAs, and the tenant for which each name in their certificates may write.
 #[derive(Debug)]
 pub struct ClientCertificates {
-    pub(super) verifier: Arc<dyn ClientCertVerifier>,
+    verifier: Arc<dyn ClientCertVerifier>,
     tenants: BTreeMap<String, Tenant>,
 }
 
 impl ClientCertificates {
     /// Creates a verifier that trusts the CA certificates in the PEM text `cas`. Clients without a
     /// certificate can still connect, and need an API key.
-    pub fn new(cas: &str, tenants: BTreeMap<String, Tenant>) -> Result<Self, IdentityError> {
+    pub fn new(cas: &str, tenants: BTreeMap<String, Tenant>) -> Result<Self, UnusableCertificate> {
         let mut roots = RootCertStore::empty();
         for ca in CertificateDer::pem_slice_iter(cas.as_bytes()) {
-            roots.add(ca.map_err(tls)?).map_err(tls)?;
+            let ca = ca.map_err(UnusableCertificate::new)?;
+            roots.add(ca).map_err(UnusableCertificate::new)?;
         }
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider());
-        let verifier = verifier.allow_unauthenticated().build().map_err(tls)?;
+        let verifier =
+            verifier.allow_unauthenticated().build().map_err(UnusableCertificate::new)?;
         Ok(ClientCertificates { verifier, tenants })
     }
 
+    /// The verifier for the handshake of a server that accepts these certificates.
+    pub fn verifier(&self) -> Arc<dyn ClientCertVerifier> {
+        self.verifier.clone()
+    }
+
     /// The rights of a certificate that the handshake has verified.
-    pub(super) fn principal(&self, certificate: &CertificateDer<'_>) -> Option<Principal> {
+    pub fn principal(&self, certificate: &CertificateDer<'_>) -> Option<Principal> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let names = subject_alt_names(&certificate).unwrap_or_default();
         // The CA of the cluster may be in the file by mistake.

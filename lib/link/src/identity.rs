@@ -14,11 +14,12 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 use tokio::sync::watch;
 use tributary_access::Fingerprint;
+use tributary_tls::pki::{LEEWAY, NodeKey, PeerName};
+use tributary_tls::{UnusableCertificate, parse_certificates, provider};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::budget::CONNECTION_WINDOW_BYTES;
-use crate::pki::{LEEWAY, NodeKey, PeerName};
 
 /// The protocol's name in the TLS handshake. Other versions get another name.
 pub(crate) const ALPN: &[u8] = b"tributary/1";
@@ -85,50 +86,50 @@ pub enum IdentityError {
     NoName,
     #[error("the new certificate is that of {new}, and this node is {own}")]
     OtherName { own: PeerName, new: PeerName },
-    #[error("the certificate or its private key cannot be used: {0}")]
-    Tls(String),
+    #[error(transparent)]
+    Unusable(#[from] UnusableCertificate),
 }
 
 impl Identity {
     /// Creates an identity from the PEM certificates of the CA and the node. The node's certificate
     /// may have expired: the node then runs, and renews it once it reaches a core.
     pub fn new(ca: &str, certificate: &str, key: &NodeKey) -> Result<Self, IdentityError> {
-        let chain = certificates_in(certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(key.pem().as_bytes()).map_err(tls)?;
+        let chain = parse_certificates(certificate)?;
+        let key = PrivateKeyDer::from_pem_slice(key.pem().as_bytes()).map_err(unusable)?;
         let Certified { name, key: fingerprint, validity } =
             chain.first().and_then(Certified::read).ok_or(IdentityError::NoName)?;
         let mut roots = RootCertStore::empty();
-        for ca in certificates_in(ca)? {
-            roots.add(ca).map_err(tls)?;
+        for ca in parse_certificates(ca)? {
+            roots.add(ca).map_err(unusable)?;
         }
         let roots = Arc::new(roots);
         let provider = link_provider();
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let verifier = verifier.build().map_err(tls)?;
+        let verifier = verifier.build().map_err(unusable)?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(tls)?
+            .map_err(unusable)?
             .with_client_cert_verifier(verifier.clone())
             .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(tls)?;
+            .map_err(unusable)?;
         server.alpn_protocols = vec![ALPN.to_vec()];
         // A resumed session would stand for the certificate with which it began, also after a
         // renewal.
         server.send_tls13_tickets = 0;
         let tls_server = Arc::new(server);
-        let server = QuicServerConfig::try_from(tls_server.clone()).map_err(tls)?;
+        let server = QuicServerConfig::try_from(tls_server.clone()).map_err(unusable)?;
         let server = quinn::ServerConfig::with_crypto(Arc::new(server));
 
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(tls)?
+            .map_err(unusable)?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
-            .map_err(tls)?;
+            .map_err(unusable)?;
         client.alpn_protocols = vec![ALPN.to_vec()];
         let tls_client = Arc::new(client);
-        let client = QuicClientConfig::try_from(tls_client.clone()).map_err(tls)?;
+        let client = QuicClientConfig::try_from(tls_client.clone()).map_err(unusable)?;
         let client = quinn::ClientConfig::new(Arc::new(client));
         let credentials = watch::Sender::new(Credentials {
             client,
@@ -238,15 +239,6 @@ impl TrustWatch {
     }
 }
 
-pub(crate) fn certificates_in(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(tls)
-}
-
-pub fn provider() -> Arc<CryptoProvider> {
-    #[expect(deprecated, reason = "the simulator can seed ring's random numbers only")]
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
 /// The crypto provider for the link, with X25519 as its only key exchange. All nodes support that,
 /// so a client need not compute key shares for slower groups.
 fn link_provider() -> Arc<CryptoProvider> {
@@ -255,8 +247,8 @@ fn link_provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-pub(crate) fn tls(error: impl std::fmt::Display) -> IdentityError {
-    IdentityError::Tls(error.to_string())
+fn unusable(error: impl std::fmt::Display) -> IdentityError {
+    UnusableCertificate::new(error).into()
 }
 
 impl Certified {

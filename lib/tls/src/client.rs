@@ -13,23 +13,23 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tributary_access::Fingerprint;
 
-use super::server::Alpn;
+use crate::alpn::Alpn;
+use crate::crypto::provider;
 use crate::pki::TrustedCas;
-use crate::tls::provider;
 
 /// Makes the handshake with a node that has a certificate of the `ca` for `server_name`. Errors say
 /// what is wrong.
-pub async fn connect(
-    stream: TcpStream,
+pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
     ca: TrustedCas,
     server_name: &'static str,
     alpn: Alpn,
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream<S>> {
     let config = client_config(ca, alpn);
     let server_name = ServerName::try_from(server_name).map_err(io::Error::other)?;
     TlsConnector::from(Arc::new(config)).connect(server_name, stream).await.map_err(explain)

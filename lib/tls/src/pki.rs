@@ -34,7 +34,7 @@ const MAX_NAME_BYTES: usize = 63;
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// How far the validity of a certificate is backdated, to allow for clocks that are behind.
-pub(crate) const LEEWAY: Duration = DAY;
+pub const LEEWAY: Duration = DAY;
 const CA_LIFETIME: Duration = DAY.saturating_mul(3650);
 const SERVER_LIFETIME: Duration = DAY.saturating_mul(90);
 
@@ -135,11 +135,12 @@ impl PeerName {
         matches!(self, PeerName::Core(_))
     }
 
-    pub(crate) fn uri(&self) -> String {
+    fn uri(&self) -> String {
         format!("{URI_PREFIX}{self}")
     }
 
-    pub(crate) fn from_uri(uri: &str) -> Option<Self> {
+    /// Parses the URI by which a certificate names a node. Returns `None` for any other URI.
+    pub fn from_uri(uri: &str) -> Option<Self> {
         uri.strip_prefix(URI_PREFIX)?.parse().ok()
     }
 }

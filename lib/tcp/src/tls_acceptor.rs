@@ -14,11 +14,9 @@ use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tributary_access::Principal;
+use tributary_tls::{Alpn, ClientCertificates, ServerCertificates, provider};
 
-use super::client_certificates::ClientCertificates;
-use crate::server_certificates::ServerCertificates;
-use crate::tcp_acceptor::TcpAcceptor;
-use crate::tls::provider;
+use crate::second_protocol::SecondProtocol;
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -26,26 +24,6 @@ const NEEDS_TLS: &str = "this port speaks TLS: use https://, and trust the node'
 /// How long the rest of a rejected request is read. Closing a connection with unread bytes resets
 /// it, and the client would lose the response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The versions of HTTP that a port speaks. Go's gRPC rejects a server that does not announce
-/// HTTP/2.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Alpn {
-    Http1,
-    Http2,
-    Both,
-}
-
-impl Alpn {
-    pub(super) fn names(self) -> Vec<Vec<u8>> {
-        let [http2, http1] = ["h2", "http/1.1"].map(Vec::from);
-        match self {
-            Alpn::Http1 => vec![http1],
-            Alpn::Http2 => vec![http2],
-            Alpn::Both => vec![http2, http1],
-        }
-    }
-}
 
 /// Whether a port speaks TLS.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +48,7 @@ impl TlsAcceptor {
             TlsPolicy::Optional(certificates) => (certificates, None),
             TlsPolicy::Required(certificates, clients) => (certificates, clients.clone()),
         };
-        let verifier = clients.as_ref().map(|clients| clients.verifier.clone());
+        let verifier = clients.as_ref().map(|clients| clients.verifier());
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider has all versions")
@@ -91,17 +69,17 @@ impl TlsAcceptor {
     }
 
     /// The rights of the certificate that the client of an accepted connection has presented.
-    pub(super) fn principal(&self, stream: &Stream) -> Option<Principal> {
+    pub(crate) fn principal(&self, stream: &Stream) -> Option<Principal> {
         let Stream::Tls(tls) = stream else { return None };
         self.clients.as_ref()?.principal(tls.get_ref().1.peer_certificates()?.first()?)
     }
 
     /// Makes the handshake, or tells a client without TLS that it needs one. Returns `None` if the
-    /// connection was one for the `link`. The caller must set a timeout.
+    /// connection was passed to the `second` protocol. The caller must set a timeout.
     pub async fn accept(
         &self,
         stream: TcpStream,
-        link: Option<&TcpAcceptor>,
+        second: Option<&dyn SecondProtocol>,
     ) -> io::Result<Option<Stream>> {
         let Some(tls) = &self.tls else { return Ok(Some(Stream::Plain(stream))) };
         let mut first = [0; 3];
@@ -111,10 +89,10 @@ impl TlsAcceptor {
         if first[0] == HANDSHAKE {
             let address = stream.peer_addr()?;
             let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-            if let Some(link) = link
-                && TcpAcceptor::is_for_link(&start.client_hello())
+            if let Some(second) = second
+                && second.is_requested(&start.client_hello())
             {
-                link.accept(start, address).await;
+                second.accept(start, address).await;
                 return Ok(None);
             }
             return Ok(Some(Stream::Tls(Box::new(start.into_stream(tls.clone()).await?))));

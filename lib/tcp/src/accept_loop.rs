@@ -25,9 +25,10 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use tributary_access::{ConnectionSlots, Evictable};
 use tributary_runtime::{Shutdown, TaskFailure};
+use tributary_tls::Alpn;
 
-use super::incoming::Incoming;
-use super::server::{Alpn, TlsAcceptor, TlsPolicy};
+use crate::incoming::Incoming;
+use crate::tls_acceptor::{TlsAcceptor, TlsPolicy};
 
 /// The backoff of a listener after a failed accept.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);

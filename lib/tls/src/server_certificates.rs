@@ -9,8 +9,8 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tributary_access::Fingerprint;
 
+use crate::crypto::{UnusableCertificate, parse_certificates, provider};
 use crate::pki::{CORE_DNS_NAME, NODE_DNS_NAME, TrustedCas};
-use crate::tls::{IdentityError, certificates_in, provider, tls};
 
 /// The certificates that a node shows on its TCP ports. A change applies to later connections.
 #[derive(Debug, Default)]
@@ -22,7 +22,11 @@ pub struct ServerCertificates {
 impl ServerCertificates {
     /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the
     /// CA's certificate.
-    pub fn set_cluster_certificate(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+    pub fn set_cluster_certificate(
+        &self,
+        chain: &str,
+        key: &str,
+    ) -> Result<(), UnusableCertificate> {
         *self.cluster_certificate.write() = Some(parse(chain, key)?);
         Ok(())
     }
@@ -34,16 +38,18 @@ impl ServerCertificates {
 
     /// Sets the operator's own certificate. All clients get it, except those that ask for the
     /// cluster's own names.
-    pub fn set_file_certificate(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+    pub fn set_file_certificate(&self, chain: &str, key: &str) -> Result<(), UnusableCertificate> {
         *self.file_certificate.write() = Some(parse(chain, key)?);
         Ok(())
     }
 }
 
-fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
+fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, UnusableCertificate> {
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-        .map_err(|_| tls("the private key is not valid PEM"))?;
-    CertifiedKey::from_der(certificates_in(chain)?, key, &provider()).map(Arc::new).map_err(tls)
+        .map_err(|_| UnusableCertificate::new("the private key is not valid PEM"))?;
+    CertifiedKey::from_der(parse_certificates(chain)?, key, &provider())
+        .map(Arc::new)
+        .map_err(UnusableCertificate::new)
 }
 
 impl ResolvesServerCert for ServerCertificates {
