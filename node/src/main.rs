@@ -320,7 +320,7 @@ fn enable_test_bug() -> Result<()> {
     const INJECTED_BUG: &str = "TRIBUTARY_INJECTED_BUG";
     let Some(name) = std::env::var_os(INJECTED_BUG) else { return Ok(()) };
     let name = name.to_string_lossy();
-    tributary_wal::injected_bugs::inject(&name)
+    tributary_runtime::injected_bugs::inject(&name)
         .with_context(|| format!("{INJECTED_BUG} is set"))?;
     tracing::warn!(bug = %name, "an injected bug is enabled for a test: this process loses spans or counts them twice");
     Ok(())

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tributary_receivers::IngestError;
-use tributary_wal::injected_bugs::{self, InjectedBug};
+use tributary_runtime::injected_bugs::{self, InjectedBug};
 
 use super::table::{DedupTable, LookupResult, Occupancy, Options};
 use super::{CompletedRequest, Fingerprint, HistoryIndex, Uptime};

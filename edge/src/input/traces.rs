@@ -8,7 +8,7 @@ use tributary_model::{Signal, Tenant};
 use tributary_otlp::pod::{FindPod, PodKey, PodLookup};
 use tributary_otlp::{ClaimedCalls, OriginalName, ReceivedSpans, WalkError, Walked};
 use tributary_receivers::{ExportRequest, IngestError, Prepared};
-use tributary_wal::injected_bugs::{self, InjectedBug};
+use tributary_runtime::injected_bugs::{self, InjectedBug};
 
 use crate::dedup::{Fingerprint, Registration, RegistrationGuard, Uptime};
 use crate::input::answer::TraceResponse;

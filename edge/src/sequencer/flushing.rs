@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use tracing::{Instrument, debug_span, info, warn};
 use tributary_model::SampleRow;
 use tributary_proto::{ProducerId, ProducerMessage, Seq, ShardId};
+use tributary_runtime::injected_bugs::{self, InjectedBug};
 use tributary_runtime::off_runtime_if_large;
 use tributary_wal::Index;
-use tributary_wal::injected_bugs::{self, InjectedBug};
 
 use super::Sequencer;
 use crate::delivery::shard_sender::Watermark;

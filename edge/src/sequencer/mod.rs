@@ -17,9 +17,9 @@ use tributary_access::Access;
 use tributary_otlp::ClaimedCalls;
 use tributary_otlp::GroupTable;
 use tributary_proto::ProducerId;
-use tributary_runtime::{Clock, Shutdown, Task, off_runtime_if_large};
 #[cfg(feature = "injected-bugs")]
-use tributary_wal::injected_bugs::{self, InjectedBug};
+use tributary_runtime::injected_bugs::{self, InjectedBug};
+use tributary_runtime::{Clock, Shutdown, Task, off_runtime_if_large};
 use tributary_wal::{Index, LogError, SegmentLog};
 
 mod flushing;

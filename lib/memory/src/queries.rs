@@ -18,7 +18,6 @@ use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
 use thiserror::Error;
-use tributary_disk::real::BlockingRead;
 use tributary_model::Tenant;
 use tributary_runtime::{Budget, CpuMeter, Permit, Share};
 
@@ -269,7 +268,7 @@ fn count_memory<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
 }
 
 /// Counts the memory of a read on another thread for the query that is being polled here, if any.
-pub fn count_read(read: BlockingRead) -> BlockingRead {
+pub fn count_read(read: Box<dyn FnOnce() + Send>) -> Box<dyn FnOnce() + Send> {
     let Some(memory) = POLLED.with_borrow(Clone::clone) else { return read };
     Box::new(move || counted(&memory, read))
 }

@@ -14,6 +14,7 @@ mod clock;
 mod cluster_clock;
 mod cpu_meter;
 mod histogram;
+pub mod injected_bugs;
 mod metric;
 mod metric_spec;
 mod off_runtime;

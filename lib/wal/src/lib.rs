@@ -36,7 +36,6 @@
 use std::fmt;
 
 mod error;
-pub mod injected_bugs;
 pub mod message;
 pub mod packed_bundle;
 mod read_ahead;

@@ -11,8 +11,8 @@ use super::record::{self, HEAD_BYTES, MAX_RECORD_BYTES, Payload};
 use super::recover::{Recovered, recover};
 use super::segment::{self, HEADER_BYTES, Segment};
 use super::{Index, LogError, LogReader, Options, Result};
-use crate::injected_bugs::{self, InjectedBug};
 use tributary_disk::{File, Files};
+use tributary_runtime::injected_bugs::{self, InjectedBug};
 
 pub struct SegmentLog {
     files: Arc<dyn Files>,

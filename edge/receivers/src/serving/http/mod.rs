@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 pub(crate) use tasks::Tasks;
 use tokio::time::timeout;
 use tributary_model::{Encoding, Signal};
-use tributary_wal::injected_bugs::{self, InjectedBug};
+use tributary_runtime::injected_bugs::{self, InjectedBug};
 
 use crate::serving::body::{Body, Coding, DecodedBody};
 use crate::serving::catch_panic::catch_panic;
