@@ -63,7 +63,7 @@ def main():
     print(f"Commit {run.commit}, --seed {options.seed}. The steps are:", *(step.name for step in chosen), sep="\n  ")
     if run.step("setup", setup).verdict != "PASS":
         run.finish()
-    if any(step.name == "test" for step in chosen):
+    if any(step.name in ("test", "cargo-test") for step in chosen):
         rust.check_conformance_data(run, options)
     needed = builds.with_predecessors(need for step in chosen for need in step.needs)
     built = {name: run.step(f"build {name}", lambda name=name: builds.provide(name)).verdict for name in needed}
@@ -134,6 +134,7 @@ def rust_steps(options):
         Step("doctests", ("tests",), 1, doctests),
         Step("advisories", (), 0.5, advisories),
         Step("test", ("tests",), 23, lambda: rust.run("--profile=full", TEST_SCALE=str(4 * options.scale))),
+        Step("cargo-test", (), 40, rust.run_with_plain_cargo),
         Step("instructions", ("hot-path",), 1, instructions.are_as_recorded),
         Step("histories", ("tests",), 21, histories),
         # From 16 seeds on, the simulator also checks that they reach the rare paths.

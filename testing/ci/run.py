@@ -122,7 +122,7 @@ def free_space():
             profile = ["--release"] if folder.name == "release" else []
             # The libraries of other projects stay.
             command("cargo", "clean", *members, *profile, env={"CARGO_BUILD_BUILD_DIR": str(folder.parent)})
-    for folder in filter(is_too_large, (home / "fuzz", home / "dist")):
+    for folder in filter(is_too_large, (home / "fuzz", home / "dist", home / "cargo-test")):
         shutil.rmtree(folder)
     return True
 

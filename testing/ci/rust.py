@@ -65,6 +65,19 @@ def run_binaries(ids):
     return run("-E", " | ".join(f"binary_id(={binary})" for binary in ids))
 
 
+def run_with_plain_cargo():
+    """Runs `cargo test` as somebody without .ci/env would, except that RocksDB may be the downloaded library.
+
+    All checks of the compiler are on, also those of unsafe code that .ci/rustc turns off, and zstd is the bundled one,
+    as in a release. The build has its own folder, since Cargo would otherwise compile zstd again for each other step.
+    """
+    folder = Path(os.environ["CARGO_BUILD_BUILD_DIR"], "cargo-test")
+    unset = "--unset=RUSTC_WORKSPACE_WRAPPER", "--unset=ZSTD_SYS_USE_PKG_CONFIG"
+    # An incremental cache would take gigabytes, and rarely be current.
+    env = {"CARGO_TARGET_DIR": str(folder), "CARGO_BUILD_BUILD_DIR": str(folder), "CARGO_INCREMENTAL": "0"}
+    return command("env", *unset, "cargo", "test", "--locked", "--no-fail-fast", env=env)
+
+
 def run(*arguments, **env):
     """Runs tests, and prints the slowest ones from a JUnit report outside the tree."""
     folder = builds.TARGET / "nextest"
