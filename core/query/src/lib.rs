@@ -43,6 +43,11 @@ mod scan;
 mod several_tenants;
 mod shared_histogram;
 pub mod source;
+#[expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_names,
+    reason = "the read path awaits its new design"
+)]
 pub mod span_series;
 mod steps;
 mod syntax;
